@@ -15,7 +15,7 @@ use crate::{
     },
     scenario::{
         case::{Case, Places},
-        steps::{Circumstance, Failure, World},
+        steps::{Circumstance, Failure, World, recommendations, survival::judge},
     },
     verdicts::{Outcome, ScenarioResult},
 };
@@ -55,7 +55,7 @@ impl Runner {
         let mut end = self.steps(index, case, &mut world).await;
         files::judge(case, &mut world, &mut end).await;
         self.earn_tick(index, case, &mut world, &mut end).await;
-        if let Some(limit) = world.discard_if_limited(&end.outcome).await {
+        if let Some(limit) = judge::discard_if_limited(&mut world, &end.outcome).await {
             end.discard(limit);
         }
 
@@ -167,7 +167,7 @@ fn complete_result(case: &Case, world: &mut World, end: End, result: &mut Scenar
     blocking::mark(slice::from_ref(case), slice::from_mut(result));
     result.evidence = Some(world.evidence().folder().to_path_buf());
     result.notes = world.notes();
-    result.findings.extend(world.warnings());
+    result.findings.extend(recommendations::warnings(world));
     result.fixtures = world.fixtures();
     result.history = world.history().map(Box::new);
     result.survival = world.event_row(result).map(Box::new);

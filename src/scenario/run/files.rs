@@ -6,7 +6,7 @@ use crate::{
     rules,
     scenario::{
         case::Case,
-        steps::{BoundStep, Failure, World},
+        steps::{BoundStep, Failure, World, recommendations},
     },
     verdicts::{Outcome, step_and_message},
 };
@@ -55,7 +55,7 @@ async fn first_violation(scenario: &Scenario, first: usize, world: &mut World) -
         let Err(failure) = step.call(world).await else { continue };
         let failure = explain(world, &step, failure);
         if failure.is_violation()
-            && let Err(failure) = world.warn_if_recommended(failure)
+            && let Err(failure) = recommendations::warn_if_recommended(world, failure)
         {
             return Some((index, failure));
         }

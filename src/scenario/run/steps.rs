@@ -7,7 +7,7 @@ use crate::{
     report::Event,
     scenario::{
         case::Case,
-        steps::{BoundStep, Failure, Step, World, fix_of_step, requests::saw},
+        steps::{BoundStep, Failure, Step, World, fix_of_step, recommendations, requests::saw},
     },
     verdicts::{Cause, Outcome},
 };
@@ -99,7 +99,7 @@ pub(super) fn explain(world: &World, step: &BoundStep, failure: Failure) -> Fail
 /// Ends the scenario with the failure, unless the step is only recommended. Says whether the next step runs.
 fn fail_or_warn(scenario: &Scenario, number: usize, failure: Failure, world: &mut World, end: &mut End) -> ControlFlow<()> {
     let is_required = Property::TakesManifestsAsWritten.is_of(&scenario.steps[number]);
-    let warned = if is_required { Err(failure) } else { world.warn_if_recommended(failure) };
+    let warned = if is_required { Err(failure) } else { recommendations::warn_if_recommended(world, failure) };
     match warned {
         Ok(()) if scenario.steps.role(number) == StepType::Then => ControlFlow::Continue(()),
         // The remaining steps need what this one was to set up.

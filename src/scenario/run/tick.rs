@@ -3,7 +3,7 @@
 use crate::{
     scenario::{
         case::{Case, Crash, DEPLOYS},
-        steps::{Failure, Step, World},
+        steps::{Failure, Step, World, recommendations, survival::whole_run},
     },
     verdicts::{Qualifier, ScenarioResult},
 };
@@ -28,8 +28,8 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
     let mut qualifiers = world.stage.changes();
 
     // Is the observation clean?
-    match Box::pin(world.warnings_of_run()).await {
-        Ok(warnings) => world.add_warnings(warnings),
+    match Box::pin(whole_run::warnings_of_run(world)).await {
+        Ok(warnings) => recommendations::add_warnings(world, warnings),
         Err(failure) => {
             let member = "Redis after the last step".to_owned();
             qualifiers.push(Qualifier::NotAsked { reason: format!("{member} could not be observed: {failure}"), member });

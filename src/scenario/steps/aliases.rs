@@ -1,7 +1,7 @@
 //! Released steps that mean nearly the same as a general one, which each comment names. Exact ones are in `src/plan/spec/aliases.feature`.
 
 use crate::{
-    scenario::steps::{Premise, Step, World, data},
+    scenario::steps::{Premise, Step, World, data, faults},
     survival::run::Data,
 };
 use cucumber::{given, then};
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Same as `clients have written keys`, and stream entries too.
 #[given("clients have written to it")]
 async fn clients_have_written_to_it(world: &mut World) -> Step {
-    if world.engine.impossible.is_some() { Ok(()) } else { world.write(Data::MIXED).await }
+    if world.engine.impossible.is_some() { Ok(()) } else { data::write_data(world, Data::MIXED).await }
 }
 
 /// Same as `Redis is ready within 60 seconds`.
@@ -21,7 +21,7 @@ async fn clients_have_written_to_it(world: &mut World) -> Step {
 #[then(expr = "Redis is ready again within {int} seconds")]
 async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
     world.premise_of_change();
-    world.is_ready_within(Duration::from_secs(seconds), "the document").await
+    faults::is_ready_within(world, Duration::from_secs(seconds), "the document").await
 }
 
 /// Same as `no acknowledged writes are lost`.
@@ -33,7 +33,7 @@ async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
 async fn every_write_is_still_there(world: &mut World) -> Step {
     let (ledger, comparison) = world.comparison().await?;
     world.premise(Premise::ActionSucceeded, !world.has_last_action_failed());
-    world.premise(Premise::Change, world.fault_after_writes(&ledger).is_ok());
+    world.premise(Premise::Change, data::fault_after_writes(world, &ledger).is_ok());
     data::none_is_lost(world, &comparison).await
 }
 

@@ -7,6 +7,7 @@ use crate::{
     scenario::steps::{
         Failure, Step, World,
         requests::{ask_master, saw},
+        survival::judge,
         words::unescaped,
     },
     verdicts::finding::Finding,
@@ -59,7 +60,7 @@ async fn there_is_no_finding(world: &mut World, id: String) -> Step {
     let run = world.engine.run.as_ref().filter(|run| run.observation.borrow().event.is_some());
     let (has_fault, is_observed) = (run.is_some(), run.is_some_and(|run| run.ledger(false).acknowledged() > 0));
     if is_observed {
-        findings.splice(..0, world.observed_findings().await?);
+        findings.splice(..0, judge::observed_findings(world).await?);
     }
     findings.retain(|finding| finding.id == id);
     match findings.first() {

@@ -7,7 +7,7 @@ use crate::{
         Failure, Premise, Step, World,
         faults::{Persistence, REAL_TIME, RECONNECT},
         stage::admission::admit_clients,
-        survival::unless_stalled,
+        survival::{diagnose, recovered_run, unless_stalled},
         words,
     },
     survival::{
@@ -130,46 +130,6 @@ impl World {
         Ok(keys.as_array().into_iter().flatten().filter_map(|key| key.as_str().map(Into::into)).collect())
     }
 
-    /// Sends `count` commands to the master, which must acknowledge all.
-    pub(crate) async fn load(&mut self, database: u64, load: Load, count: u64) -> Step {
-        let endpoint = self.endpoint(database).await?;
-        let done = self.client().await?.load(&endpoint, load).await?.acknowledged;
-        if done < count { Err(Failure::broken(format!("only {done} of {count} writes were acknowledged"))) } else { Ok(()) }
-    }
-
-    pub(crate) async fn write(&mut self, data: run::Data) -> Step {
-        let run = self.recovered_run().await?;
-        if run.has_faults() {
-            let settling = run.await_masters(None).await?;
-            self.is_settled(&run, "clients cannot write", settling).await?;
-        }
-        run.write(data, self.stage.case.tagged_event().is_some()).await?;
-        // These writes were not deleted.
-        self.grounds.allows_loss |= std::mem::take(&mut self.grounds.data_was_deleted);
-        self.record_writes(data);
-        Ok(())
-    }
-
-    fn record_writes(&mut self, data: run::Data) {
-        self.data.written.push((self.step, now_unix_ns()));
-        self.data.databases.extend(data.keys.iter().map(|(database, _)| *database).chain(data.keys.is_empty().then_some(0)));
-    }
-
-    /// A step has emptied this database, or all. That deletes the scenario's data only if clients have written there.
-    pub(super) fn flushed(&mut self, database: Option<u32>) {
-        self.grounds.data_was_deleted |= self.data.databases.iter().any(|written| database.is_none_or(|flushed| flushed == *written));
-    }
-
-    pub(crate) async fn keep_writing(&mut self, data: run::Data) -> Step {
-        let run = self.steady_run().await?;
-        run.keep_writing(data).await?;
-        self.record_writes(data);
-        // The run then connects to the pods, which applications do not.
-        let mut before = run.observation.borrow().before.clone();
-        before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
-        self.is_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
-    }
-
     /// Before a fault, lets the writes grow older than the loss that the scenario allows. Otherwise it could not lose more than that.
     pub(super) async fn age_writes(&mut self, run: &Run) -> Step {
         let limits = self.stage.case.scenario.steps.arguments(Property::LimitsLoss).filter_map(|limit| limit.parse().ok());
@@ -190,57 +150,6 @@ impl World {
         Ok(run.pass((bound + Duration::from_millis(500)).saturating_sub(age)).await?)
     }
 
-    /// Judges a long bound by the settings, once the shortened run has kept the older writes or lost some.
-    async fn judge_shortened(&mut self, run: &Run, comparison: &Comparison, shortened: Shortened) -> Step {
-        let Shortened { bound, old_until_ns, masters } = shortened;
-        let late = masters.iter().find_map(|master| if let Persistence::TooLate(save) = master { Some(save) } else { None });
-        let late = late.map(|save| format!("`save \"{save}\"` takes no snapshot of these writes within {} s", bound.as_secs()));
-        if comparison.missed_unix_ns.iter().any(|at| *at < old_until_ns) {
-            let Some(late) = late else {
-                return Err(self.lost(run, format!("writes are lost that Redis had saved before the fault: {comparison}")).await);
-            };
-            let failure = Failure::violated(format!("{late}, and the append-only file is off: {comparison}"));
-            return Err(failure.pointing_to(self.stage.place_of_setting(&["save"])).fixed_by(format!("Add `save {} 1`.", bound.as_secs())));
-        }
-        let needed = masters.iter().filter_map(|master| if let Persistence::Snapshot { changes } = master { Some(*changes) } else { None });
-        let before = run.observation.borrow().before.view.clone();
-        let has_failed_over = run.shard_masters().iter().any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod));
-        self.stage.shortened = Some(match (late, needed.max()) {
-            _ if has_failed_over => "replication",
-            (Some(late), _) => {
-                self.not_asked("a crash".into(), &format!("would lose more: this fault kept the data, but {late}"));
-                "the save rules"
-            }
-            (None, Some(changes)) => {
-                if changes > 1 {
-                    let why = format!(
-                        "may lose more: no save rule takes a snapshot within {} s for fewer than {changes} changes",
-                        bound.as_secs()
-                    );
-                    self.not_asked("a quiet application".into(), &why);
-                }
-                "the save rules"
-            }
-            (None, None) => "appendfsync",
-        });
-        Ok(())
-    }
-
-    /// When the last fault began, by the clock of the clients. Fails unless a write was acknowledged before it.
-    /// Any other `When` step counts as a fault right after the writes that came before it.
-    pub(super) fn fault_after_writes(&self, ledger: &Ledger) -> Step<u64> {
-        if self.has_last_action_failed() {
-            return Err(Failure::broken(Premise::ActionSucceeded.reason()));
-        }
-        let action = self.last_action().and_then(|action| self.data.written.iter().rfind(|(step, _)| *step < action));
-        let follows = |fault: &u64| ledger.writes.iter().any(|write| write.is_acknowledged() && write.answered_unix_ns < *fault);
-        self.faults_unix_ns()
-            .pop()
-            .filter(follows)
-            .or(action.map(|(_, at)| *at))
-            .ok_or_else(|| Failure::broken("no fault follows the writes; add one or another `When` step, such as: When Redis is killed"))
-    }
-
     /// Stops the clients and returns their writes.
     pub(super) async fn ledger(&mut self) -> Step<Ledger> {
         let run = self.run().await?;
@@ -254,7 +163,7 @@ impl World {
 
     /// Waits for recovery, as far as lasting faults allow, and compares the writes with what the masters have.
     pub(super) async fn comparison(&mut self) -> Step<(Ledger, Comparison)> {
-        let run = self.recovered_run().await?;
+        let run = recovered_run(self).await?;
         if run.has_faults() && !run.has_lasting_fault() {
             // A master that returns may still wipe the data.
             run.await_recovery().await?;
@@ -270,7 +179,7 @@ impl World {
         let view = run.view();
         let after = run.observation.borrow_mut().after.get_or_insert_with(|| Settling { view, ..Settling::default() }).clone();
         if run.observation.borrow().shards.iter().any(|shard| shard.read_back.is_none()) {
-            return Err(self.unhealthy(run, &format!("no master answers ({})", after.view), after).await);
+            return Err(diagnose::unhealthy(self, run, &format!("no master answers ({})", after.view), after).await);
         }
         // The clients of an event count only for the steps about events.
         if run.has_own_clients() {
@@ -308,6 +217,96 @@ impl World {
     }
 }
 
+/// Sends `count` commands to the master, which must acknowledge all.
+pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u64) -> Step {
+    let endpoint = world.endpoint(database).await?;
+    let done = world.client().await?.load(&endpoint, load).await?.acknowledged;
+    if done < count { Err(Failure::broken(format!("only {done} of {count} writes were acknowledged"))) } else { Ok(()) }
+}
+
+pub(crate) async fn write_data(world: &mut World, data: run::Data) -> Step {
+    let run = recovered_run(world).await?;
+    if run.has_faults() {
+        let settling = run.await_masters(None).await?;
+        world.is_settled(&run, "clients cannot write", settling).await?;
+    }
+    run.write(data, world.stage.case.tagged_event().is_some()).await?;
+    // These writes were not deleted.
+    world.grounds.allows_loss |= std::mem::take(&mut world.grounds.data_was_deleted);
+    record_writes(world, data);
+    Ok(())
+}
+
+fn record_writes(world: &mut World, data: run::Data) {
+    world.data.written.push((world.step, now_unix_ns()));
+    world.data.databases.extend(data.keys.iter().map(|(database, _)| *database).chain(data.keys.is_empty().then_some(0)));
+}
+
+/// A step has emptied this database, or all. That deletes the scenario's data only if clients have written there.
+pub(super) fn flushed(world: &mut World, database: Option<u32>) {
+    world.grounds.data_was_deleted |= world.data.databases.iter().any(|written| database.is_none_or(|flushed| flushed == *written));
+}
+
+pub(crate) async fn keep_writing(world: &mut World, data: run::Data) -> Step {
+    let run = world.steady_run().await?;
+    run.keep_writing(data).await?;
+    record_writes(world, data);
+    // The run then connects to the pods, which applications do not.
+    let mut before = run.observation.borrow().before.clone();
+    before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
+    world.is_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
+}
+
+/// Judges a long bound by the settings, once the shortened run has kept the older writes or lost some.
+async fn judge_shortened(world: &mut World, run: &Run, comparison: &Comparison, shortened: Shortened) -> Step {
+    let Shortened { bound, old_until_ns, masters } = shortened;
+    let late = masters.iter().find_map(|master| if let Persistence::TooLate(save) = master { Some(save) } else { None });
+    let late = late.map(|save| format!("`save \"{save}\"` takes no snapshot of these writes within {} s", bound.as_secs()));
+    if comparison.missed_unix_ns.iter().any(|at| *at < old_until_ns) {
+        let Some(late) = late else {
+            return Err(diagnose::lost(world, run, format!("writes are lost that Redis had saved before the fault: {comparison}")).await);
+        };
+        let failure = Failure::violated(format!("{late}, and the append-only file is off: {comparison}"));
+        return Err(failure.pointing_to(world.stage.place_of_setting(&["save"])).fixed_by(format!("Add `save {} 1`.", bound.as_secs())));
+    }
+    let needed = masters.iter().filter_map(|master| if let Persistence::Snapshot { changes } = master { Some(*changes) } else { None });
+    let before = run.observation.borrow().before.view.clone();
+    let has_failed_over = run.shard_masters().iter().any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod));
+    world.stage.shortened = Some(match (late, needed.max()) {
+        _ if has_failed_over => "replication",
+        (Some(late), _) => {
+            world.not_asked("a crash".into(), &format!("would lose more: this fault kept the data, but {late}"));
+            "the save rules"
+        }
+        (None, Some(changes)) => {
+            if changes > 1 {
+                let why =
+                    format!("may lose more: no save rule takes a snapshot within {} s for fewer than {changes} changes", bound.as_secs());
+                world.not_asked("a quiet application".into(), &why);
+            }
+            "the save rules"
+        }
+        (None, None) => "appendfsync",
+    });
+    Ok(())
+}
+
+/// When the last fault began, by the clock of the clients. Fails unless a write was acknowledged before it.
+/// Any other `When` step counts as a fault right after the writes that came before it.
+pub(super) fn fault_after_writes(world: &World, ledger: &Ledger) -> Step<u64> {
+    if world.has_last_action_failed() {
+        return Err(Failure::broken(Premise::ActionSucceeded.reason()));
+    }
+    let action = world.last_action().and_then(|action| world.data.written.iter().rfind(|(step, _)| *step < action));
+    let follows = |fault: &u64| ledger.writes.iter().any(|write| write.is_acknowledged() && write.answered_unix_ns < *fault);
+    world
+        .faults_unix_ns()
+        .pop()
+        .filter(follows)
+        .or(action.map(|(_, at)| *at))
+        .ok_or_else(|| Failure::broken("no fault follows the writes; add one or another `When` step, such as: When Redis is killed"))
+}
+
 fn nothing_written() -> Failure {
     Failure::broken("no write was acknowledged, so nothing was tested; add: Given clients have written keys")
 }
@@ -315,27 +314,27 @@ fn nothing_written() -> Failure {
 /// Makes 300 writes to each master and records them. Streams get a consumer group and pending entries.
 #[given(expr = "clients have written {data}")]
 async fn clients_have_written(world: &mut World, data: words::Data) -> Step {
-    if world.engine.impossible.is_some() { Ok(()) } else { world.write(data.0).await }
+    if world.engine.impossible.is_some() { Ok(()) } else { write_data(world, data.0).await }
 }
 
 /// Makes 200 writes per second until a step reads them back. The clients connect by the Service, the Sentinels or the cluster.
 #[given(expr = "clients keep writing {data}")]
 async fn clients_keep_writing(world: &mut World, data: words::Data) -> Step {
-    world.keep_writing(data.0).await
+    keep_writing(world, data.0).await
 }
 
 /// Waits for recovery and reads back every write that Redis acknowledged. A changed value counts as lost. `all` documents a known loss.
 #[then(expr = "{amount} acknowledged writes are lost")]
 async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
     let (ledger, comparison) = world.comparison().await?;
-    let fault = world.fault_after_writes(&ledger)?;
+    let fault = fault_after_writes(world, &ledger)?;
     if all.0 { all_are_lost(world, &ledger, &comparison, fault) } else { none_is_lost(world, &comparison).await }
 }
 
 pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> Step {
     if !comparison.is_whole() {
         let run = world.run().await?;
-        return Err(world.lost(&run, comparison.to_string()).await);
+        return Err(diagnose::lost(world, &run, comparison.to_string()).await);
     }
     world.stage.note(comparison.to_string());
     Ok(())
@@ -367,9 +366,9 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
         return Err(Failure::unforeseen("each When before it"));
     }
     let ((ledger, comparison), run) = (world.comparison().await?, world.run().await?);
-    world.fault_after_writes(&ledger)?;
+    fault_after_writes(world, &ledger)?;
     if let Some(shortened) = world.data.shortened.clone() {
-        world.judge_shortened(&run, &comparison, shortened).await?;
+        judge_shortened(world, &run, &comparison, shortened).await?;
     }
     let (earlier, lost_ms) = run.observation.borrow().loss();
     if earlier == 0 && comparison.phantom == 0 && Duration::from_millis(lost_ms) <= limit.0 {
@@ -386,7 +385,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
         return Ok(());
     }
     let what = if earlier > 0 { "writes from before the fault".to_owned() } else { format!("{lost_ms} ms of writes") };
-    Err(world.lost(&run, format!("{what} are lost: {comparison}")).await)
+    Err(diagnose::lost(world, &run, format!("{what} are lost: {comparison}")).await)
 }
 
 /// Waits until the clients write again and stops them. Fails if any fault kept them from writing for longer than this.
@@ -439,5 +438,5 @@ async fn one_single_redis_answered(world: &mut World) -> Step {
 /// Writes this many small keys to database 0, for example enough to trigger a save rule.
 #[when(expr = "{int} keys are written")]
 async fn keys_are_written(world: &mut World, count: u64) -> Step {
-    world.load(0, Load::set("bulk:{}", 0..count, 64), count).await
+    load(world, 0, Load::set("bulk:{}", 0..count, 64), count).await
 }

@@ -172,55 +172,51 @@ fn has_fired(alert: &Rule, seen: &str) -> bool {
     seen.contains(&format!("alertname={:?}", alert.name))
 }
 
-impl World {
-    /// What the exporter of each pod shows, one list a pod.
-    async fn scrapes(&mut self) -> Step<Vec<Vec<Sample>>> {
-        let (set, exporters) = (self.stage.set()?, self.stage.exporters()?);
-        for exporter in &exporters {
-            if let Some(without) = self.stage.applied()?.left_out(&exporter.id.workload, &exporter.id.name) {
-                return Err(missing_image(without, "redis_exporter"));
-            }
+/// What the exporter of each pod shows, one list a pod.
+async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
+    let (set, exporters) = (world.stage.set()?, world.stage.exporters()?);
+    for exporter in &exporters {
+        if let Some(without) = world.stage.applied()?.left_out(&exporter.id.workload, &exporter.id.name) {
+            return Err(missing_image(without, "redis_exporter"));
         }
-        let (client, redis, mut all) = (self.client().await?, self.stage.redis()?.workload, Vec::new());
-        for exporter in &exporters {
-            let pods = if exporter.id.workload == redis {
-                self.asks_one_workload()?;
-                self.stage.redis_pods().await?
-            } else {
-                self.stage.ready_pods(&exporter.id.workload, |_| Ok(true)).await?
-            };
-            if pods.is_empty() {
-                return Err(Failure::violated("there is no pod of Redis"));
-            }
-            for pod in &pods {
-                let (name, address) =
-                    (pod["metadata"]["name"].as_str().unwrap_or_default(), pod["status"]["podIP"].as_str().unwrap_or_default());
-                let request = HttpRequest { url: format!("http://{address}:{}/metrics", exporter.port), ..HttpRequest::default() };
-                // Without a probe of its own it may begin to listen after its pod is ready.
-                let text = Until::within(self.stage.default_timeout())
-                    .met::<_, Failure, _>(format!("the exporter of {name} to answer"), || async {
-                        Ok(match client.http(&request).await? {
-                            Ok(answer) if answer.status == 200 => Look::Ready(String::from_utf8_lossy(&answer.body).into_owned()),
-                            Ok(answer) => Look::NotYet(format!("status {}", answer.status)),
-                            Err(reason) => Look::NotYet(reason),
-                        })
-                    })
-                    .await?;
-                self.stage.evidence().file(&format!("{name}.metrics"), text.clone());
-                let labels = target(set.as_ref(), exporter, name);
-                // Prometheus adds `up` to each scrape.
-                let samples = Sample::all(&format!("up 1\n{text}"))
-                    .map_err(|line| Failure::violated(format!("the exporter of {name} answers with a line that is no metric: {line}")))?;
-                if exporter.id.workload != redis && samples.iter().all(|sample| sample.name() != "redis_up") {
-                    return Err(Failure::skipped(format!(
-                        "the exporter of {name} has no Redis of its own: each scrape must name its target"
-                    )));
-                }
-                all.push(samples.into_iter().map(|sample| sample.at(&labels)).collect());
-            }
-        }
-        Ok(all)
     }
+    let (client, redis, mut all) = (world.client().await?, world.stage.redis()?.workload, Vec::new());
+    for exporter in &exporters {
+        let pods = if exporter.id.workload == redis {
+            world.asks_one_workload()?;
+            world.stage.redis_pods().await?
+        } else {
+            world.stage.ready_pods(&exporter.id.workload, |_| Ok(true)).await?
+        };
+        if pods.is_empty() {
+            return Err(Failure::violated("there is no pod of Redis"));
+        }
+        for pod in &pods {
+            let (name, address) =
+                (pod["metadata"]["name"].as_str().unwrap_or_default(), pod["status"]["podIP"].as_str().unwrap_or_default());
+            let request = HttpRequest { url: format!("http://{address}:{}/metrics", exporter.port), ..HttpRequest::default() };
+            // Without a probe of its own it may begin to listen after its pod is ready.
+            let text = Until::within(world.stage.default_timeout())
+                .met::<_, Failure, _>(format!("the exporter of {name} to answer"), || async {
+                    Ok(match client.http(&request).await? {
+                        Ok(answer) if answer.status == 200 => Look::Ready(String::from_utf8_lossy(&answer.body).into_owned()),
+                        Ok(answer) => Look::NotYet(format!("status {}", answer.status)),
+                        Err(reason) => Look::NotYet(reason),
+                    })
+                })
+                .await?;
+            world.stage.evidence().file(&format!("{name}.metrics"), text.clone());
+            let labels = target(set.as_ref(), exporter, name);
+            // Prometheus adds `up` to each scrape.
+            let samples = Sample::all(&format!("up 1\n{text}"))
+                .map_err(|line| Failure::violated(format!("the exporter of {name} answers with a line that is no metric: {line}")))?;
+            if exporter.id.workload != redis && samples.iter().all(|sample| sample.name() != "redis_up") {
+                return Err(Failure::skipped(format!("the exporter of {name} has no Redis of its own: each scrape must name its target")));
+            }
+            all.push(samples.into_iter().map(|sample| sample.at(&labels)).collect());
+        }
+    }
+    Ok(all)
 }
 
 /// Reads the metrics of every exporter, in the pods of Redis or in its own. Each must report `redis_up 1`.
@@ -229,7 +225,7 @@ impl World {
 #[then("each exporter says that its Redis is up")]
 async fn each_redis_is_up(world: &mut World) -> Step {
     let (exporters, mut failures) = (world.stage.exporters()?, Vec::new());
-    for samples in world.scrapes().await? {
+    for samples in scrapes(world).await? {
         let of = |name: &str| samples.iter().find(|sample| sample.name() == name);
         let up = of("redis_up").ok_or_else(|| Failure::violated("an exporter does not say whether its Redis is up"))?;
         if up.value < 1.0 {
@@ -293,7 +289,7 @@ fn is_of_a_client(built_ins: BuiltIns, selector: &Selector) -> bool {
 
 /// Each selector must find a series. It comes with the name and the location of the alert or panel that has it.
 async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -> Step {
-    let shown: Vec<Sample> = world.scrapes().await?.into_iter().flatten().collect();
+    let shown: Vec<Sample> = scrapes(world).await?.into_iter().flatten().collect();
     if shown.iter().any(|sample| sample.name() == "redis_up" && sample.value < 1.0) {
         return Err(Failure::skipped("an exporter does not reach its Redis, so its series are unknown"));
     }
@@ -438,69 +434,67 @@ struct Stated {
     lacks_baseline: bool,
 }
 
-impl World {
-    async fn state_metric(&mut self, series: &str, value: Value) -> Step {
-        let example = "such as \"jobs_waiting\" or \"jobs_waiting{queue='mail'}\"";
-        let sample = Sample::named(&words::unescaped(series));
-        let sample = sample.ok_or_else(|| Failure::broken(format!("{series} is no series; write a name and its labels, {example}")))?;
-        if !matches!(value, Value::Is(number) | Value::Grows(number) if number.is_finite()) {
-            return Err(Failure::broken(format!("the value of {series} is no finite number")));
-        }
-        if self.stage.set().is_err() {
-            self.stage.read_set(".").await?;
-        }
-        // Unless a `When` step changes a metric, the time counts from the `Given` values.
-        let steps = &self.stage.case.scenario.steps;
-        let is_change = steps.role(self.step) != gherkin::StepType::Given;
-        let has_change = steps.with_roles().any(|(step, role)| role != gherkin::StepType::Given && Property::StatesMetric.is_of(step));
-        let is_before = !is_change && has_change;
-        let stated = self.state.get_mut::<Stated>();
-        if is_change && stated.lacks_baseline {
-            return Err(Failure::unforeseen("the Given that states a metric"));
-        }
-        stated.lacks_baseline |= !is_change && !is_before;
-        stated.course.get_or_insert_with(Course::stated).state(sample, value, is_before);
-        Ok(())
+async fn state_metric(world: &mut World, series: &str, value: Value) -> Step {
+    let example = "such as \"jobs_waiting\" or \"jobs_waiting{queue='mail'}\"";
+    let sample = Sample::named(&words::unescaped(series));
+    let sample = sample.ok_or_else(|| Failure::broken(format!("{series} is no series; write a name and its labels, {example}")))?;
+    if !matches!(value, Value::Is(number) | Value::Grows(number) if number.is_finite()) {
+        return Err(Failure::broken(format!("the value of {series} is no finite number")));
     }
+    if world.stage.set().is_err() {
+        world.stage.read_set(".").await?;
+    }
+    // Unless a `When` step changes a metric, the time counts from the `Given` values.
+    let steps = &world.stage.case.scenario.steps;
+    let is_change = steps.role(world.step) != gherkin::StepType::Given;
+    let has_change = steps.with_roles().any(|(step, role)| role != gherkin::StepType::Given && Property::StatesMetric.is_of(step));
+    let is_before = !is_change && has_change;
+    let stated = world.state.get_mut::<Stated>();
+    if is_change && stated.lacks_baseline {
+        return Err(Failure::unforeseen("the Given that states a metric"));
+    }
+    stated.lacks_baseline |= !is_change && !is_before;
+    stated.course.get_or_insert_with(Course::stated).state(sample, value, is_before);
+    Ok(())
+}
 
-    /// The stated metrics and the rules, which must have an alert of this name. A stated series replaces the rule that records it.
-    fn stated(&self, name: Option<&str>) -> Step<(Course, Vec<Rule>)> {
-        let course = self.state.get::<Stated>().course.clone();
-        let course = course.ok_or_else(|| Failure::broken("no earlier step states a metric; add: When the metric \"NAME\" is 600"))?;
-        let mut rules = self.stage.rules()?;
-        if let Some(name) = name.filter(|name| !rules.iter().any(|rule| rule.is_alert && rule.name == *name)) {
-            let known = listed(rules.iter().filter(|rule| rule.is_alert).map(|rule| rule.name.as_str()));
-            return Err(Failure::violated_at(rules[0].place.clone(), format!("there is no alert {name}; there are: {known}"))
-                .fixed_by(format!("Add the alert {name}, or correct its name.")));
-        }
-        rules.retain(|rule| rule.is_alert || course.series().all(|series| series.name() != rule.name));
-        Ok((course, rules))
+/// The stated metrics and the rules, which must have an alert of this name. A stated series replaces the rule that records it.
+fn stated_metrics_and_rules(world: &World, name: Option<&str>) -> Step<(Course, Vec<Rule>)> {
+    let course = world.state.get::<Stated>().course.clone();
+    let course = course.ok_or_else(|| Failure::broken("no earlier step states a metric; add: When the metric \"NAME\" is 600"))?;
+    let mut rules = world.stage.rules()?;
+    if let Some(name) = name.filter(|name| !rules.iter().any(|rule| rule.is_alert && rule.name == *name)) {
+        let known = listed(rules.iter().filter(|rule| rule.is_alert).map(|rule| rule.name.as_str()));
+        return Err(Failure::violated_at(rules[0].place.clone(), format!("there is no alert {name}; there are: {known}"))
+            .fixed_by(format!("Add the alert {name}, or correct its name.")));
     }
+    rules.retain(|rule| rule.is_alert || course.series().all(|series| series.name() != rule.name));
+    Ok((course, rules))
+}
 
-    /// No alert, or none of this name, may fire on the stated metrics: within `time`, or else for an hour beyond its `for`.
-    async fn stay_silent(&mut self, name: Option<&str>, time: Option<Duration>) -> Step {
-        let (course, rules) = self.stated(name)?;
-        let mut alerts = Inputs::all(&rules, &course);
-        if let Some(unread) = course.series().find(|series| !alerts.iter().any(|alert| alert.reads(series))) {
-            let read = listed(alerts.iter().flat_map(Inputs::selectors).map(Selector::name));
-            return Err(Failure::skipped(format!("no alert reads {}, so their silence proves nothing; they read: {read}", unread.name())));
-        }
-        alerts.retain(|inputs| name.is_none_or(|name| inputs.alert.name == name) && course.series().any(|series| inputs.reads(series)));
-        let longest = alerts.iter().filter_map(|inputs| inputs.alert.pending()).map(|(_, time)| time).max().unwrap_or_default();
-        if let Some(first) = firing(&rules, &alerts, &course, time.unwrap_or(longest.saturating_add(Course::REST))).await?.first() {
-            let failure = Failure::violated_at(first.place.clone(), format!("an alert fires: {}", first.name));
-            return Err(failure.fixed_by(format!("Move the threshold in the `expr` of {}, or raise its `for`.", first.name)));
-        }
-        let unstated: Vec<_> = alerts.iter().filter_map(|inputs| Some((&inputs.alert.name, needs(inputs.missed.first()?)))).collect();
-        if unstated.len() == alerts.len() {
-            let unread = || format!("{} reads none of the stated metrics, so its silence proves nothing", name.unwrap_or_default());
-            return Err(Failure::skipped(unstated.first().map_or_else(unread, |(alert, why)| format!("{alert} {why}"))));
-        }
-        for (alert, why) in unstated {
-            self.not_asked(format!("alert {alert}"), &why);
-        }
-        Ok(())
+/// No alert, or none of this name, may fire on the stated metrics: within `time`, or else for an hour beyond its `for`.
+async fn stay_silent(world: &mut World, name: Option<&str>, time: Option<Duration>) -> Step {
+    let (course, rules) = stated_metrics_and_rules(world, name)?;
+    let mut alerts = Inputs::all(&rules, &course);
+    if let Some(unread) = course.series().find(|series| !alerts.iter().any(|alert| alert.reads(series))) {
+        let read = listed(alerts.iter().flat_map(Inputs::selectors).map(Selector::name));
+        return Err(Failure::skipped(format!("no alert reads {}, so their silence proves nothing; they read: {read}", unread.name())));
     }
+    alerts.retain(|inputs| name.is_none_or(|name| inputs.alert.name == name) && course.series().any(|series| inputs.reads(series)));
+    let longest = alerts.iter().filter_map(|inputs| inputs.alert.pending()).map(|(_, time)| time).max().unwrap_or_default();
+    if let Some(first) = firing(&rules, &alerts, &course, time.unwrap_or(longest.saturating_add(Course::REST))).await?.first() {
+        let failure = Failure::violated_at(first.place.clone(), format!("an alert fires: {}", first.name));
+        return Err(failure.fixed_by(format!("Move the threshold in the `expr` of {}, or raise its `for`.", first.name)));
+    }
+    let unstated: Vec<_> = alerts.iter().filter_map(|inputs| Some((&inputs.alert.name, needs(inputs.missed.first()?)))).collect();
+    if unstated.len() == alerts.len() {
+        let unread = || format!("{} reads none of the stated metrics, so its silence proves nothing", name.unwrap_or_default());
+        return Err(Failure::skipped(unstated.first().map_or_else(unread, |(alert, why)| format!("{alert} {why}"))));
+    }
+    for (alert, why) in unstated {
+        world.not_asked(format!("alert {alert}"), &why);
+    }
+    Ok(())
 }
 
 /// Those of the alerts that fire within this time of the change, and only because of the stated metrics.
@@ -529,7 +523,7 @@ declare!(the_metric_is: StatesMetric);
 #[given(expr = "the metric {string} is {float}")]
 #[when(expr = "the metric {string} is {float}")]
 async fn the_metric_is(world: &mut World, series: String, value: f64) -> Step {
-    world.state_metric(&series, Value::Is(value)).await
+    state_metric(world, &series, Value::Is(value)).await
 }
 
 declare!(the_metric_rises: StatesMetric);
@@ -540,14 +534,14 @@ async fn the_metric_rises(world: &mut World, series: String, amount: f64, time: 
     if amount.is_sign_negative() {
         return Err(Failure::broken(format!("a counter cannot rise by {amount}")));
     }
-    world.state_metric(&series, Value::Grows(amount / time.0.as_secs_f64())).await
+    state_metric(world, &series, Value::Grows(amount / time.0.as_secs_f64())).await
 }
 
 /// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is simulated, and counts from their change.
 /// Fix: Let the `expr` of {1} be true for these metrics, with a `for` of at most {2}.
 #[then(expr = "the alert {string} fires within {duration}")]
 async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> Step {
-    let (course, mut rules) = world.stated(Some(&name))?;
+    let (course, mut rules) = stated_metrics_and_rules(world, Some(&name))?;
     rules.retain(|rule| !rule.is_alert || rule.name == name);
     let alerts = Inputs::all(&rules, &course);
     let reads_a_change = alerts.iter().any(|inputs| course.with_new_value().any(|series| inputs.reads(series)));
@@ -571,12 +565,12 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
 /// Fix: Move the threshold in the `expr` of {1}, or raise its `for`.
 #[then(expr = "the alert {string} does not fire within {duration}")]
 async fn the_alert_does_not_fire(world: &mut World, name: String, time: words::Duration) -> Step {
-    world.stay_silent(Some(&name), Some(time.0)).await
+    stay_silent(world, Some(&name), Some(time.0)).await
 }
 
 /// Each alert that reads a stated metric must stay silent for an hour beyond its `for`. A metric that no alert reads tests nothing.
 /// Fix: Move the threshold in the `expr` of the alert, or raise its `for`.
 #[then("no alert fires")]
 async fn no_alert_fires_on_stated_metrics(world: &mut World) -> Step {
-    world.stay_silent(None, None).await
+    stay_silent(world, None, None).await
 }

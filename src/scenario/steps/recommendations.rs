@@ -35,27 +35,27 @@ impl World {
         }
         Ok(())
     }
+}
 
-    /// Makes a warning of the failure of a recommended step. Under a mutant of its guarantee it stays a failure, which kills the mutant.
-    pub(crate) fn warn_if_recommended(&mut self, failure: Failure) -> Step {
-        if !self.recommendations.active || self.stage.case.mutant.is_some_and(|mutant| !mutant.is_general()) {
-            return Err(failure);
-        }
-        if failure.is_blocked() || failure.is_due_to(Circumstance::BuildError) {
-            return Err(failure.blocked());
-        }
-        // A scenario that has checked nothing must not pass because its setup was skipped.
-        let is_excused = failure.is_violation() || self.recommendations.follows_a_check;
-        if is_excused { self.warn(failure) } else { Err(failure) }
+/// Makes a warning of the failure of a recommended step. Under a mutant of its guarantee it stays a failure, which kills the mutant.
+pub(crate) fn warn_if_recommended(world: &mut World, failure: Failure) -> Step {
+    if !world.recommendations.active || world.stage.case.mutant.is_some_and(|mutant| !mutant.is_general()) {
+        return Err(failure);
     }
+    if failure.is_blocked() || failure.is_due_to(Circumstance::BuildError) {
+        return Err(failure.blocked());
+    }
+    // A scenario that has checked nothing must not pass because its setup was skipped.
+    let is_excused = failure.is_violation() || world.recommendations.follows_a_check;
+    if is_excused { world.warn(failure) } else { Err(failure) }
+}
 
-    pub(crate) fn add_warnings(&mut self, warnings: Vec<Finding>) {
-        self.recommendations.warnings.extend(warnings);
-    }
+pub(crate) fn add_warnings(world: &mut World, warnings: Vec<Finding>) {
+    world.recommendations.warnings.extend(warnings);
+}
 
-    pub(crate) fn warnings(&self) -> Vec<Finding> {
-        self.recommendations.warnings.clone()
-    }
+pub(crate) fn warnings(world: &World) -> Vec<Finding> {
+    world.recommendations.warnings.clone()
 }
 
 declare!(the_rest_is_recommended: OnlyReads, BeginsRecommendations);

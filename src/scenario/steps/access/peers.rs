@@ -5,6 +5,7 @@ use crate::{
     manifest::{ManifestSet, Place, Workload, json, network_policy::NAMESPACE_NAME, selector},
     scenario::steps::{
         Failure, Step, World,
+        access::visitors,
         stage::{variants::access::client_workloads, workload::Redis},
     },
 };
@@ -90,7 +91,7 @@ async fn only_its_clients_reach_redis(world: &mut World) -> Step {
     let (set, redis) = (world.stage.set()?, world.stage.redis()?);
     let (port, clients) = (redis.role.server.entrance().0, client_workloads(&set, &redis, world.stage.built_ins())?);
     let allowed = clients.iter().map(|workload| Connection { from: Peer::of(workload), port, allowed: true });
-    world.try_connections(allowed.chain(strangers(&redis, port)).collect()).await
+    visitors::try_connections(world, allowed.chain(strangers(&redis, port)).collect()).await
 }
 
 /// This application must reach Redis, Prometheus the exporter, and unrelated pods nothing. Labels are their workloads', or their names.
@@ -114,19 +115,19 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
     let others = peers.filter_map(|peer| unexpected_pod(peer, namespace, &expected)).map(|from| Connection { from, port, allowed: false });
     let strangers = [port].into_iter().chain(sentinel_ports.clone()).chain(metrics).flat_map(|port| strangers(&redis, port));
     let connections = strangers.chain(others).chain([Connection { from: client.clone(), port, allowed: true }]);
-    let reached = world.try_connections(connections.collect()).await;
+    let reached = visitors::try_connections(world, connections.collect()).await;
     match &reached {
         Ok(()) => {
             // The document's connection string names no Sentinel.
             let to_sentinels = sentinel_ports.into_iter().map(|port| Connection { from: client.clone(), port, allowed: true });
-            world.try_connections(to_sentinels.collect()).await.or_else(|failure| world.warn(failure))?;
+            visitors::try_connections(world, to_sentinels.collect()).await.or_else(|failure| world.warn(failure))?;
         }
         Err(failure) if failure.is_violation() => {}
         Err(_) => return reached,
     }
 
     let Some(port) = metrics else { return reached };
-    let scraped = world.try_connections(vec![Connection { from: prometheus.clone(), port, allowed: true }]).await;
+    let scraped = visitors::try_connections(world, vec![Connection { from: prometheus.clone(), port, allowed: true }]).await;
     let scraped = match (scraped, rule_for_scrapers(&rules, port, &expected)) {
         // The document does not say where Prometheus runs.
         (Err(failure), Some(rule)) if failure.is_violation() && deployed.is_none() => {

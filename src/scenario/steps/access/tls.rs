@@ -6,6 +6,8 @@ use crate::{
         runbook::Block,
         steps::{
             Failure, Step, World,
+            redis::settings,
+            runbook,
             runbook::the_runbook_is_carried_out,
             stage::{
                 Stage,
@@ -47,7 +49,7 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
          openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=redis -keyout \"$KEY\" -out \"$CERTIFICATE\"\n"
         .to_owned();
     let block = Block { place: world.stage.case.scenario.place.clone(), heading: String::new(), id: None, text: make, edits: Vec::new() };
-    world.run_block("making a certificate", &block, &folder, &[("CERTIFICATE", &certificate), ("KEY", &key)]).await
+    runbook::run_block(world, "making a certificate", &block, &folder, &[("CERTIFICATE", &certificate), ("KEY", &key)]).await
 }
 
 declare!(redis_has_a_certificate: RunsRunbook);
@@ -74,7 +76,7 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
     world.stage.note(format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt"));
     let target = world.stage.target().await?;
     let names: String = hosts.map(|host| target.host(&host)).map(|host| format!(",DNS:{host},DNS:*.{host}")).collect();
-    world.run_block("generating a certificate", &block, folder.path(), &[("NAMES", &names), ("NAMESPACE", &namespace)]).await
+    runbook::run_block(world, "generating a certificate", &block, folder.path(), &[("NAMES", &names), ("NAMESPACE", &namespace)]).await
 }
 
 /// Applies the overlay `tls` without a CA certificate, which the Secret does not contain.
@@ -86,7 +88,7 @@ async fn tls_is_turned_on_with_that_secret(world: &mut World) -> Step {
 /// Redis must stop, and its log must contain this text.
 #[then(expr = "Redis does not start, and logs {string}")]
 async fn redis_does_not_start_and_logs(world: &mut World, words: String) -> Step {
-    world.redis_ends_with(&unescaped(&words)).await
+    settings::redis_ends_with(world, &unescaped(&words)).await
 }
 
 /// The listening ports in `/proc/net/tcp` and `/proc/net/tcp6`.

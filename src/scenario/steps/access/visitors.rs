@@ -157,57 +157,55 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
         Ok(Connection { from: Peer::parse(namespace, label)?, port, allowed: allowed == "yes" })
     };
     world.premise(Premise::AtLeastOne("row in the table"), !rows.is_empty());
-    world.try_connections(rows.iter().map(connection).collect::<Step<_>>()?).await
+    try_connections(world, rows.iter().map(connection).collect::<Step<_>>()?).await
 }
 
-impl World {
-    pub(super) async fn try_connections(&mut self, connections: Vec<Connection>) -> Step {
-        self.stage.target().await?.capability(Capability::NetworkPolicies).await?;
-        require_standard_policies(&self.stage, connections.iter().map(|connection| &connection.from)).await?;
-        let (members, place) = (self.every_redis().await?, self.stage.place_of_policy("/spec/ingress"));
-        let workload = self.stage.redis()?.workload;
-        let mut unasked = None;
-        let mut asked = Vec::new();
-        for connection in connections {
-            // A port without a listener says nothing about the policy.
-            match self.stage.left_out_at(&workload, connection.port)? {
-                Some(without) => unasked = Some(without),
-                None => asked.push(connection),
-            }
+pub(super) async fn try_connections(world: &mut World, connections: Vec<Connection>) -> Step {
+    world.stage.target().await?.capability(Capability::NetworkPolicies).await?;
+    require_standard_policies(&world.stage, connections.iter().map(|connection| &connection.from)).await?;
+    let (members, place) = (world.every_redis().await?, world.stage.place_of_policy("/spec/ingress"));
+    let workload = world.stage.redis()?.workload;
+    let mut unasked = None;
+    let mut asked = Vec::new();
+    for connection in connections {
+        // A port without a listener says nothing about the policy.
+        match world.stage.left_out_at(&workload, connection.port)? {
+            Some(without) => unasked = Some(without),
+            None => asked.push(connection),
         }
-        // Those who may come through are made last and asked first: once the rules know them, silence towards the others is the policy's.
-        let (may, may_not): (Vec<_>, Vec<_>) = asked.into_iter().partition(|connection| connection.allowed);
-        let mut visitors: BTreeMap<&Peer, Visitor> = BTreeMap::new();
-        for Connection { from, .. } in may_not.iter().chain(&may) {
-            if let Entry::Vacant(free) = visitors.entry(from) {
-                let visitor = self.stage.visitor(from).await?;
-                free.insert(visitor);
-            }
-        }
-        // Rules may learn of a new pod late; who is let in at last is let in.
-        let until = Instant::now() + POLICY_DELAY;
-        let (set, object, mut failures) = (self.stage.set()?, self.stage.redis_object()?, Vec::new());
-        let redis = Workload::of(&object).ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
-        let index = Index::of(&set);
-        for Connection { from, port, allowed } in may.iter().chain(&may_not) {
-            let visitor = &visitors[from];
-            let until = if *allowed { until } else { Instant::now() };
-            let found = try_join_all(members.iter().map(|member| reaches(&visitor.client, &member.endpoint.host, *port, until)));
-            let wrong: Vec<_> = members.iter().zip(found.await?).filter(|(_, found)| found.is_ok() != *allowed).collect();
-            let Some((_, Ok(detail) | Err(detail))) = wrong.first() else { continue };
-            let pods = wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
-            let labels = from.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-            let attempt = Attempt { set: &index, redis, namespace: &from.namespace, labels, port: *port };
-            let failure = if *allowed {
-                attempt.kept_out(&format!("{from} does not reach port {port} of {pods} ({detail})"))
-            } else {
-                attempt.let_in(&format!("{from} reaches port {port} of {pods} ({detail})"))
-            };
-            failures.push(if failure.places().is_empty() { failure.pointing_to(place.clone()) } else { failure });
-        }
-        Failure::all(failures)?;
-        unasked.map_or(Ok(()), |without| Err(missing_image(&without, &without.container)))
     }
+    // Those who may come through are made last and asked first: once the rules know them, silence towards the others is the policy's.
+    let (may, may_not): (Vec<_>, Vec<_>) = asked.into_iter().partition(|connection| connection.allowed);
+    let mut visitors: BTreeMap<&Peer, Visitor> = BTreeMap::new();
+    for Connection { from, .. } in may_not.iter().chain(&may) {
+        if let Entry::Vacant(free) = visitors.entry(from) {
+            let visitor = world.stage.visitor(from).await?;
+            free.insert(visitor);
+        }
+    }
+    // Rules may learn of a new pod late; who is let in at last is let in.
+    let until = Instant::now() + POLICY_DELAY;
+    let (set, object, mut failures) = (world.stage.set()?, world.stage.redis_object()?, Vec::new());
+    let redis = Workload::of(&object).ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
+    let index = Index::of(&set);
+    for Connection { from, port, allowed } in may.iter().chain(&may_not) {
+        let visitor = &visitors[from];
+        let until = if *allowed { until } else { Instant::now() };
+        let found = try_join_all(members.iter().map(|member| reaches(&visitor.client, &member.endpoint.host, *port, until)));
+        let wrong: Vec<_> = members.iter().zip(found.await?).filter(|(_, found)| found.is_ok() != *allowed).collect();
+        let Some((_, Ok(detail) | Err(detail))) = wrong.first() else { continue };
+        let pods = wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
+        let labels = from.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
+        let attempt = Attempt { set: &index, redis, namespace: &from.namespace, labels, port: *port };
+        let failure = if *allowed {
+            attempt.kept_out(&format!("{from} does not reach port {port} of {pods} ({detail})"))
+        } else {
+            attempt.let_in(&format!("{from} reaches port {port} of {pods} ({detail})"))
+        };
+        failures.push(if failure.places().is_empty() { failure.pointing_to(place.clone()) } else { failure });
+    }
+    Failure::all(failures)?;
+    unasked.map_or(Ok(()), |without| Err(missing_image(&without, &without.container)))
 }
 
 /// Starts a pod with this label, such as `app: web`, in this namespace. Network policies must keep Redis from connecting to it.

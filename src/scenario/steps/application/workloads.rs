@@ -4,7 +4,7 @@ use crate::{
     manifest::Workload,
     plan::spec::declare,
     scenario::steps::{
-        Step, World,
+        Step, World, faults,
         stage::{
             live::{container_in, is_terminating, pods_of, restarts},
             names,
@@ -39,7 +39,7 @@ async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
     let (workload, _) = names::workload(&set, &name)?;
     let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
     if !hits_redis(world, &workload, None, FaultKind::Delete).await? {
-        world.a_fault_begins(&format!("{name} is restarted"));
+        faults::a_fault_begins(world, &format!("{name} is restarted"));
         try_join_all(old.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder))).await?;
     }
     if workload.object.kind() == "Pod" {
@@ -57,7 +57,7 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
     let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
     let containers: Vec<ContainerRef> = old.iter().map(|pod| container_in(pod, container)).collect();
     if !hits_redis(world, &workload, Some(container), FaultKind::Kill).await? {
-        world.a_fault_begins(&format!("{name} is killed"));
+        faults::a_fault_begins(world, &format!("{name} is killed"));
         try_join_all(containers.iter().map(|container| kill_container(target.as_ref(), container, Kill::Kill))).await?;
     }
     replaced(world, &workload, &old, |before, now| restarts(now, container) > restarts(before, container)).await

@@ -3,7 +3,14 @@
 use crate::{
     base::wait::{Look, Until},
     plan::spec::declare,
-    scenario::steps::{Failure, Premise, Step, World, data::none_is_lost, survival::unless_stalled, words},
+    scenario::steps::{
+        Failure, Premise, Step, World,
+        data::none_is_lost,
+        faults::{a_fault_is_healed, fault_began, inject_fault, recovery_is_due},
+        redis::sentinels,
+        survival::{diagnose, unless_stalled},
+        words,
+    },
     survival::{
         run::{FaultKind, Run, Victim},
         topology::election_ms,
@@ -46,116 +53,113 @@ fn successor<'v>(run: &Run, view: &'v View, old: &'v Member) -> Option<&'v Membe
     view.successors(&old.pod).find(|new| is_elected(view, new) && before.replicas().any(|(replica, _)| replica.pod == new.pod))
 }
 
-impl World {
-    /// The longest that the Sentinels' settings allow: after a split vote they try again in twice `failover-timeout`.
-    async fn failover_limit(&mut self) -> Step<Duration> {
-        let monitor = self.monitor().await?;
-        Ok(Duration::from_millis(election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, 2)) + 2 * ELECTION)
-    }
+/// The longest that the Sentinels' settings allow: after a split vote they try again in twice `failover-timeout`.
+async fn failover_limit(world: &mut World) -> Step<Duration> {
+    let monitor = sentinels::monitor(world).await?;
+    Ok(Duration::from_millis(election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, 2)) + 2 * ELECTION)
+}
 
-    /// Waits from the last fault for a new master. With `down_after`, the old one may stay if it restarts within that time.
-    async fn await_new_master(&mut self, limit: Duration, down_after: Option<Duration>) -> Step {
-        let (run, began) = (self.run().await?, self.fault_began()?);
-        let (old, back) = (old_master(&run)?, Cell::new(None::<Duration>));
-        let poll = || async {
-            let view = run.poll().await?;
-            if let Some(new) = successor(&run, &view, &old) {
-                return Ok(Look::Ready(format!("{} is master in the place of {}", new.pod, old.pod)));
-            }
-            let restarted = view.masters().map(|(master, _)| master).find(|master| master.pod == old.pod && master.run_id != old.run_id);
-            if let Some((same, down_after)) = restarted.zip(down_after) {
-                let back = back.replace(back.get().or(Some(began.elapsed()))).unwrap_or(began.elapsed());
-                // The Sentinels may still call its old address, and start a failover although it is back.
-                let is_calm =
-                    began.elapsed() > back + down_after + ELECTION && view.monitors().all(|(_, monitor)| monitor.flags == "master");
-                if back < down_after + ELECTION && is_calm && is_elected(&view, same) {
-                    return Ok(Look::Ready(format!("{} was back after {:.1} s and stayed master", old.pod, back.as_secs_f64())));
-                }
-            }
-            Ok(Look::NotYet(view.to_string()))
-        };
-        let who =
-            if run.view().topology() == Topology::Sentinel { "most Sentinels to name another master than" } else { "a replica to replace" };
-        let left = limit.saturating_sub(began.elapsed());
-        let wait = Until::within(if down_after.is_some() { left.max(ELECTION) } else { left }).every(POLL);
-        match wait.met(format!("{who} {}", old.pod), poll).await {
-            Ok(text) if down_after.is_none() && began.elapsed().saturating_sub(run.promoted_ago()) > limit => {
-                Err(unless_stalled(&run, Failure::late(format!("{text}, but only after {:.1} s", began.elapsed().as_secs_f64()))))
-            }
-            Ok(text) => {
-                self.fault.promoted = Some(run.master().pod);
-                self.stage.note(format!("after {:.1} s: {text}", began.elapsed().as_secs_f64()));
-                Ok(())
-            }
-            Err(late) => Err(self.not_promoted(&run, late).await.pointing_to(self.stage.place_of_monitor())),
+/// Waits from the last fault for a new master. With `down_after`, the old one may stay if it restarts within that time.
+async fn await_new_master(world: &mut World, limit: Duration, down_after: Option<Duration>) -> Step {
+    let (run, began) = (world.run().await?, fault_began(world)?);
+    let (old, back) = (old_master(&run)?, Cell::new(None::<Duration>));
+    let poll = || async {
+        let view = run.poll().await?;
+        if let Some(new) = successor(&run, &view, &old) {
+            return Ok(Look::Ready(format!("{} is master in the place of {}", new.pod, old.pod)));
         }
-    }
-
-    /// Waits for a master for as long as the Sentinels' settings allow. The old one may stay if it restarts before they miss it.
-    async fn await_any_master(&mut self) -> Step {
-        // The leader sees by its INFO of every second that the replicas follow.
-        let (limit, down_after) = (self.failover_limit().await? + ELECTION, self.down_after().await?);
-        self.recovery_is_due(self.fault_began()?, limit, "the Sentinels' settings", self.stage.place_of_monitor());
-        self.await_new_master(limit, Some(down_after)).await
-    }
-
-    /// Fails if another Redis is made master within this time.
-    async fn master_stays(&mut self, time: Duration) -> Step {
-        let run = self.run().await?;
-        let at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
-        let old = self.fault.promoted.clone().or(at_fault).unwrap_or_else(|| run.master().pod);
-        let (until, before) = (Instant::now() + time, run.observation.borrow().before.view.clone());
-        if before.replicas().next().is_none() {
-            return Err(Failure::skipped("there is no replica that could become master"));
-        }
-        // A cluster has other masters for its other slots.
-        let is_rival = |member: &Member| member.pod != old && (before.masters().count() == 1 || member.pod == run.master().pod);
-        let rival = |view: &View| {
-            let rival = view.redis().find(|(member, redis)| is_rival(member) && (redis.follows.is_none() || view.votes(member) > 0));
-            rival.map(|(member, _)| member.pod.clone())
-        };
-        let mut view = loop {
-            let view = run.poll().await?;
-            if let Some(other) = rival(&view) {
-                let failure = Failure::violated(format!("{other} was made master in the place of {old}"));
-                return Err(failure.pointing_to(self.stage.place_of_monitor()));
-            }
-            if Instant::now() >= until {
-                break view;
-            }
-            crate::base::wait::pause(POLL).await;
-        };
-        while !view.members.iter().any(|member| member.pod == old && !member.is_sentinel && is_elected(&view, member)) {
-            // Sentinels on a busy machine may miss a poll.
-            let is_incomplete = view.members.iter().any(|member| member.is_sentinel && !member.answers());
-            if !is_incomplete || until.elapsed() > RECONNECT {
-                return Err(Failure::broken(format!("{old} is gone, or most Sentinels do not name it: {view}")));
-            }
-            crate::base::wait::pause(POLL).await;
-            view = run.poll().await?;
-            if let Some(other) = rival(&view) {
-                return Err(Failure::broken(format!("{other} was made master while Sentinels did not answer: {view}")));
+        let restarted = view.masters().map(|(master, _)| master).find(|master| master.pod == old.pod && master.run_id != old.run_id);
+        if let Some((same, down_after)) = restarted.zip(down_after) {
+            let back = back.replace(back.get().or(Some(began.elapsed()))).unwrap_or(began.elapsed());
+            // The Sentinels may still call its old address, and start a failover although it is back.
+            let is_calm = began.elapsed() > back + down_after + ELECTION && view.monitors().all(|(_, monitor)| monitor.flags == "master");
+            if back < down_after + ELECTION && is_calm && is_elected(&view, same) {
+                return Ok(Look::Ready(format!("{} was back after {:.1} s and stayed master", old.pod, back.as_secs_f64())));
             }
         }
-        if run.saw_tilt() {
-            return Err(unless_stalled(&run, Failure::violated(format!("{old} stayed master while no failover was possible"))));
+        Ok(Look::NotYet(view.to_string()))
+    };
+    let who =
+        if run.view().topology() == Topology::Sentinel { "most Sentinels to name another master than" } else { "a replica to replace" };
+    let left = limit.saturating_sub(began.elapsed());
+    let wait = Until::within(if down_after.is_some() { left.max(ELECTION) } else { left }).every(POLL);
+    match wait.met(format!("{who} {}", old.pod), poll).await {
+        Ok(text) if down_after.is_none() && began.elapsed().saturating_sub(run.promoted_ago()) > limit => {
+            Err(unless_stalled(&run, Failure::late(format!("{text}, but only after {:.1} s", began.elapsed().as_secs_f64()))))
         }
-        self.stage.note(format!("{old} stayed master for {} s", time.as_secs()));
-        Ok(())
+        Ok(text) => {
+            world.fault.promoted = Some(run.master().pod);
+            world.stage.note(format!("after {:.1} s: {text}", began.elapsed().as_secs_f64()));
+            Ok(())
+        }
+        Err(late) => Err(diagnose::not_promoted(world, &run, late).await.pointing_to(world.stage.place_of_monitor())),
     }
+}
 
-    /// Waits until another process than the old master's is master and acknowledges the writes of the clients.
-    async fn clients_follow(&mut self, run: &Run) -> Step {
-        let (old, settling) = (old_master(run)?, run.await_masters(Some(RECONNECT)).await?);
-        self.is_settled(run, "clients have not found a new master", settling).await?;
-        let poll = || async {
-            let view = run.poll().await?;
-            Ok(if run.master().run_id == old.run_id { Look::NotYet(view.to_string()) } else { Look::Ready(()) })
-        };
-        Until::within(RECONNECT).every(POLL).met::<_, Failure, _>("another master than the old one", poll).await?;
-        let settling = run.await_masters(Some(RECONNECT)).await?;
-        self.is_settled(run, "clients have not found the new master", settling).await
+/// Waits for a master for as long as the Sentinels' settings allow. The old one may stay if it restarts before they miss it.
+async fn await_any_master(world: &mut World) -> Step {
+    // The leader sees by its INFO of every second that the replicas follow.
+    let (limit, down_after) = (failover_limit(world).await? + ELECTION, sentinels::down_after_time(world).await?);
+    recovery_is_due(world, fault_began(world)?, limit, "the Sentinels' settings", world.stage.place_of_monitor());
+    await_new_master(world, limit, Some(down_after)).await
+}
+
+/// Fails if another Redis is made master within this time.
+async fn master_stays(world: &mut World, time: Duration) -> Step {
+    let run = world.run().await?;
+    let at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
+    let old = world.fault.promoted.clone().or(at_fault).unwrap_or_else(|| run.master().pod);
+    let (until, before) = (Instant::now() + time, run.observation.borrow().before.view.clone());
+    if before.replicas().next().is_none() {
+        return Err(Failure::skipped("there is no replica that could become master"));
     }
+    // A cluster has other masters for its other slots.
+    let is_rival = |member: &Member| member.pod != old && (before.masters().count() == 1 || member.pod == run.master().pod);
+    let rival = |view: &View| {
+        let rival = view.redis().find(|(member, redis)| is_rival(member) && (redis.follows.is_none() || view.votes(member) > 0));
+        rival.map(|(member, _)| member.pod.clone())
+    };
+    let mut view = loop {
+        let view = run.poll().await?;
+        if let Some(other) = rival(&view) {
+            let failure = Failure::violated(format!("{other} was made master in the place of {old}"));
+            return Err(failure.pointing_to(world.stage.place_of_monitor()));
+        }
+        if Instant::now() >= until {
+            break view;
+        }
+        crate::base::wait::pause(POLL).await;
+    };
+    while !view.members.iter().any(|member| member.pod == old && !member.is_sentinel && is_elected(&view, member)) {
+        // Sentinels on a busy machine may miss a poll.
+        let is_incomplete = view.members.iter().any(|member| member.is_sentinel && !member.answers());
+        if !is_incomplete || until.elapsed() > RECONNECT {
+            return Err(Failure::broken(format!("{old} is gone, or most Sentinels do not name it: {view}")));
+        }
+        crate::base::wait::pause(POLL).await;
+        view = run.poll().await?;
+        if let Some(other) = rival(&view) {
+            return Err(Failure::broken(format!("{other} was made master while Sentinels did not answer: {view}")));
+        }
+    }
+    if run.saw_tilt() {
+        return Err(unless_stalled(&run, Failure::violated(format!("{old} stayed master while no failover was possible"))));
+    }
+    world.stage.note(format!("{old} stayed master for {} s", time.as_secs()));
+    Ok(())
+}
+
+/// Waits until another process than the old master's is master and acknowledges the writes of the clients.
+async fn clients_follow(world: &mut World, run: &Run) -> Step {
+    let (old, settling) = (old_master(run)?, run.await_masters(Some(RECONNECT)).await?);
+    world.is_settled(run, "clients have not found a new master", settling).await?;
+    let poll = || async {
+        let view = run.poll().await?;
+        Ok(if run.master().run_id == old.run_id { Look::NotYet(view.to_string()) } else { Look::Ready(()) })
+    };
+    Until::within(RECONNECT).every(POLL).met::<_, Failure, _>("another master than the old one", poll).await?;
+    let settling = run.await_masters(Some(RECONNECT)).await?;
+    world.is_settled(run, "clients have not found the new master", settling).await
 }
 
 /// A replica has taken over, and most Sentinels name it. The time counts from the last fault or its healing.
@@ -165,13 +169,13 @@ impl World {
 /// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "another Redis is master within {duration}")]
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> Step {
-    world.recovery_is_due(world.fault_began()?, limit.0, "the document", None);
+    recovery_is_due(world, fault_began(world)?, limit.0, "the document", None);
     let run = world.run().await?;
     if run.observation.borrow().faults.last().is_some_and(|fault| old_master(&run).is_ok_and(|old| old.pod != fault.master)) {
         return Err(Failure::broken("the master had changed before the last fault, which did not hit the new one"));
     }
     drop(run);
-    world.await_new_master(limit.0, None).await
+    await_new_master(world, limit.0, None).await
 }
 
 /// Most Sentinels must name a new master in time, by their settings. A master that is back before they miss it tests nothing: use `stopped`.
@@ -180,7 +184,7 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
 #[given("another Redis is master within the time that the Sentinel settings allow")]
 #[then("another Redis is master within the time that the Sentinel settings allow")]
 async fn another_is_master(world: &mut World) -> Step {
-    world.await_any_master().await?;
+    await_any_master(world).await?;
     let run = world.run().await?;
     let old = old_master(&run)?;
     world.premise(Premise::Failover, successor(&run, &run.view(), &old).is_some());
@@ -192,7 +196,7 @@ async fn another_is_master(world: &mut World) -> Step {
 /// Fix otherwise: Make sure that most Sentinels and a replica outlive the master's pod and reach each other.
 #[then("there is a master again within the time that the Sentinel settings allow")]
 async fn there_is_a_master_again(world: &mut World) -> Step {
-    world.await_any_master().await
+    await_any_master(world).await
 }
 
 declare!(the_master_stays: Lasts);
@@ -202,7 +206,7 @@ declare!(the_master_stays: Lasts);
 /// Fix with a cluster: Raise `cluster-node-timeout` above the length of the fault.
 #[then(expr = "the master stays the same for {duration}")]
 async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
-    world.master_stays(time.0).await
+    master_stays(world, time.0).await
 }
 
 /// Fails if another Redis becomes master. Watches for twice `down-after-milliseconds` plus 4 seconds.
@@ -210,20 +214,20 @@ async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
 /// Fix otherwise: Raise `down-after-milliseconds`.
 #[then("the same Redis stays master for twice as long as a failover takes")]
 async fn the_same_stays_master(world: &mut World) -> Step {
-    let time = (world.down_after().await? + ELECTION) * 2;
-    world.master_stays(time).await
+    let time = (sentinels::down_after_time(world).await? + ELECTION) * 2;
+    master_stays(world, time).await
 }
 
 declare!(the_master_stands_still: InjectsFault);
 /// Pauses the master for half of `down-after-milliseconds`, but at least 2 seconds, and then lets it continue.
 #[when("the master is frozen for half of down-after-milliseconds")]
 async fn the_master_stands_still(world: &mut World) -> Step {
-    let half = (world.down_after().await? / 2).max(USUAL_PAUSE);
-    world.inject(Victim::Master, FaultKind::Freeze).await?;
-    let (run, began) = (world.run().await?, world.fault_began()?);
+    let half = (sentinels::down_after_time(world).await? / 2).max(USUAL_PAUSE);
+    inject_fault(world, Victim::Master, FaultKind::Freeze).await?;
+    let (run, began) = (world.run().await?, fault_began(world)?);
     run.pass(half.saturating_sub(began.elapsed())).await?;
     run.heal().await?;
-    world.a_fault_is_healed("it runs again");
+    a_fault_is_healed(world, "it runs again");
     // A master that is silent for nearly the whole time is rightly replaced.
     if began.elapsed() > half * 8 / 5 {
         return Err(Failure::broken(format!("it was frozen for {} ms and not for {}", began.elapsed().as_millis(), half.as_millis())));
@@ -235,7 +239,7 @@ async fn the_master_stands_still(world: &mut World) -> Step {
 /// Fix: Let the Sentinels reach each other and every Redis at the addresses that these announce.
 #[then("every Sentinel names the new master")]
 async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
-    let (limit, run) = (world.failover_limit().await?, world.run().await?);
+    let (limit, run) = (failover_limit(world).await?, world.run().await?);
     let old = old_master(&run)?;
     let poll = || async {
         let view = run.poll().await?;
@@ -251,8 +255,8 @@ async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
 /// Fix with `min-replicas-to-write`: After a failover there is one replica less, and it must still meet `min-replicas-to-write`.
 #[then("clients can write again within that time")]
 async fn clients_write_again(world: &mut World) -> Step {
-    let (limit, run) = (world.failover_limit().await?, world.run().await?);
-    world.clients_follow(&run).await?;
+    let (limit, run) = (failover_limit(world).await?, world.run().await?);
+    clients_follow(world, &run).await?;
     world.outage_is_within(limit).await.map_err(|late| late.pointing_to(world.stage.place_of_monitor()))
 }
 
@@ -263,7 +267,7 @@ async fn clients_write_again(world: &mut World) -> Step {
 #[then("no write is lost except the last ones to the old master")]
 async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     let run = world.run().await?;
-    world.clients_follow(&run).await?;
+    clients_follow(world, &run).await?;
     let (ledger, comparison) = world.read_back(&run).await?;
     let (master, old_masters, views) = (run.master(), run.old_masters(), run.observation.borrow().views.clone());
     // An old master may have restarted, and acknowledged more before it was replaced.
@@ -272,11 +276,15 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
         processes.flat_map(|(member, _)| &member.run_id).filter(|id| Some(*id) != master.run_id.as_ref()).collect();
     let of_others: usize = comparison.missed_of.iter().filter(|(run_id, _)| !old.contains(run_id)).map(|(_, missed)| missed).sum();
     if of_others > 0 || comparison.phantom > 0 {
-        return Err(world.lost(&run, format!("{of_others} writes are lost that the new master had acknowledged: {comparison}")).await);
+        return Err(
+            diagnose::lost(world, &run, format!("{of_others} writes are lost that the new master had acknowledged: {comparison}")).await
+        );
     }
     let (earlier, _) = run.observation.borrow().loss();
     if earlier > 0 {
-        return Err(world.lost(&run, format!("{earlier} writes are lost that the replicas had before the fault: {comparison}")).await);
+        return Err(
+            diagnose::lost(world, &run, format!("{earlier} writes are lost that the replicas had before the fault: {comparison}")).await
+        );
     }
     // A lost master takes with it what no replica had yet, and nothing from before.
     let alone = alone_at_most(&run);
@@ -290,7 +298,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
         0 => Ok(()),
         early => {
             let seen = format!("{early} writes are lost that a master had acknowledged {} s before its end: {comparison}", alone.as_secs());
-            Err(world.lost(&run, seen).await)
+            Err(diagnose::lost(world, &run, seen).await)
         }
     }
 }
@@ -303,7 +311,7 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
     if world.run().await?.observation.borrow().topology == Topology::Cluster {
         return Box::pin(rejoins_its_shard(world)).await;
     }
-    let (ledger, run) = (world.ledger().await?, world.agreed().await?);
+    let (ledger, run) = (world.ledger().await?, sentinels::agreed(world).await?);
     let (old, seen) = (old_master(&run)?.pod, roles_over_time(&run).await?);
     if seen.masters().iter().all(|master| *master == old) {
         return Err(Failure::skipped(format!("{old} restarted before the Sentinels replaced it, so there is no old master")));
@@ -313,7 +321,7 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
         return Err(failure.pointing_to(world.stage.place_of_field("/command")));
     }
     world.stage.note(format!("{old} follows again"));
-    world.each_has(&run, &ledger).await
+    sentinels::each_has(world, &run, &ledger).await
 }
 
 /// A replica of a Cluster redirects reads. It has the writes if its master has them, and it has reached that master's offset.

@@ -46,39 +46,39 @@ impl World {
                 Persistence::AppendOnly
             } else {
                 let save = self.setting_of(redis, "save").await?.unwrap_or_default();
-                Persistence::of_rules(&save, bound, self.changes_to_save(run, &redis.endpoint).await?)
+                Persistence::of_rules(&save, bound, changes_to_save(self, run, &redis.endpoint).await?)
             };
-            if matches!(persistence, Persistence::Snapshot { .. }) && !self.save(&redis.endpoint).await? {
+            if matches!(persistence, Persistence::Snapshot { .. }) && !save_snapshot(self, &redis.endpoint).await? {
                 return Ok(None);
             }
             found.extend(masters.iter().any(|master| master.name == redis.name).then_some(persistence));
         }
         Ok(Some(found))
     }
+}
 
-    /// How many changes count for a save rule. Clients that keep writing may reach any number.
-    async fn changes_to_save(&mut self, run: &Run, redis: &Endpoint) -> Step<u64> {
-        let info = self.reply(redis, &["INFO", "persistence"]).await?.text().unwrap_or_default();
-        let so_far = replies::field(&info, "rdb_changes_since_last_save").and_then(|changes| changes.parse().ok());
-        Ok(so_far.filter(|_| run.write_progress().is_none()).unwrap_or(u64::MAX))
-    }
+/// How many changes count for a save rule. Clients that keep writing may reach any number.
+async fn changes_to_save(world: &mut World, run: &Run, redis: &Endpoint) -> Step<u64> {
+    let info = world.reply(redis, &["INFO", "persistence"]).await?.text().unwrap_or_default();
+    let so_far = replies::field(&info, "rdb_changes_since_last_save").and_then(|changes| changes.parse().ok());
+    Ok(so_far.filter(|_| run.write_progress().is_none()).unwrap_or(u64::MAX))
+}
 
-    /// Returns whether Redis knows and allows the command. A snapshot that fails shows as a loss, as that of the rule would.
-    async fn save(&mut self, redis: &Endpoint) -> Step<bool> {
-        let client = self.client().await?;
-        let poll = || async {
-            Ok(match client.command(redis, &["SAVE"]).await?.answer {
-                Answer::Value(_) => Look::Ready(true),
-                Answer::Refused(reason) if !reason.contains("in progress") => {
-                    Look::Ready(!reason.contains("unknown command") && !reason.contains("NOPERM"))
-                }
-                Answer::Refused(reason) | Answer::Unknown(reason) => Look::NotYet(reason),
-            })
-        };
-        let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(200));
-        let saved = wait.met::<_, Failure, _>(format!("a snapshot of {redis}"), poll).await;
-        saved.map_err(|late| late.undecided_if(Some("the run could not be shortened".into())))
-    }
+/// Returns whether Redis knows and allows the command. A snapshot that fails shows as a loss, as that of the rule would.
+async fn save_snapshot(world: &mut World, redis: &Endpoint) -> Step<bool> {
+    let client = world.client().await?;
+    let poll = || async {
+        Ok(match client.command(redis, &["SAVE"]).await?.answer {
+            Answer::Value(_) => Look::Ready(true),
+            Answer::Refused(reason) if !reason.contains("in progress") => {
+                Look::Ready(!reason.contains("unknown command") && !reason.contains("NOPERM"))
+            }
+            Answer::Refused(reason) | Answer::Unknown(reason) => Look::NotYet(reason),
+        })
+    };
+    let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(200));
+    let saved = wait.met::<_, Failure, _>(format!("a snapshot of {redis}"), poll).await;
+    saved.map_err(|late| late.undecided_if(Some("the run could not be shortened".into())))
 }
 
 #[cfg(test)]

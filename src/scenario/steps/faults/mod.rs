@@ -13,7 +13,11 @@ mod workload;
 use crate::{
     manifest::{ObjectKey, Place},
     plan::spec::{Property, declare},
-    scenario::steps::{Failure, Step, World, survival::unless_stalled, words},
+    scenario::steps::{
+        Failure, Step, World,
+        survival::{unless_stalled, workers},
+        words,
+    },
     survival,
     survival::{
         fault::FaultError,
@@ -63,7 +67,7 @@ impl World {
     /// Lets `inject` break a steady deployment. `like` is the event that decides which loss the manifests allow.
     pub(crate) async fn inject_with<T>(&mut self, like: Option<survival::Event>, inject: impl AsyncFnOnce(&Run) -> Step<T>) -> Step<T> {
         let run = self.steady_run().await?;
-        Box::pin(self.watch_listeners()).await?;
+        Box::pin(workers::watch_listeners(self)).await?;
         self.age_writes(&run).await?;
         Box::pin(self.write_past_the_backup(&run)).await?;
         run.prepare_fault(like).await?;
@@ -73,47 +77,14 @@ impl World {
         result
     }
 
-    pub(super) async fn inject(&mut self, victim: Victim, kind: FaultKind) -> Step {
-        let inject = async |run: &Run| {
-            if matches!(victim, Victim::Redis | Victim::Master) && run.has_faults() && !run.has_lasting_fault() {
-                run.await_masters(None).await?;
-            }
-            Box::pin(run.inject_fault(kind, &run.choose(victim).await?)).await?;
-            Ok(run.update_fault(|fault| (fault.outlived_grace, fault.was_graceful)))
-        };
-        // The built-in documents expect that the pod stays away. A team's scenario may be about the operator that replaces it.
-        if kind == FaultKind::Stop && self.stage.case.is_built_in() && self.stage.redis_object()?.made_for().is_some() {
-            return Err(Failure::skipped(
-                "an operator would replace the stopped pod; test its failover with `verify PATH --event failover`",
-            ));
-        }
-        // A Compose service that is stopped keeps its container.
-        let like = if kind == FaultKind::Stop && self.stage.redis()?.of_compose { FaultKind::Kill } else { kind };
-        let (outlived_grace, was_graceful) = self.inject_with(Some(like.event()), inject).await?;
-        if was_graceful {
-            self.not_asked("a crash".into(), "was not tested: this cluster can only end the pod gracefully");
-        }
-        if outlived_grace {
-            self.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
-        }
-        // A team's promise of recovery depends on its restart policy. The built-in documents are about Kubernetes, and ask for none.
-        let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && !self.stage.case.is_built_in();
-        match self.stage.redis_object()?.missing_restart_policy().filter(|_| needs_restart) {
-            Some(place) => {
-                self.warn(Failure::violated_at(place, "the test starts Redis again, and Docker may not; set `restart: unless-stopped`"))
-            }
-            None => Ok(()),
-        }
-    }
-
     pub(super) async fn heal(&mut self) -> Step {
         let run = self.run().await?;
-        self.a_fault_is_healed("the fault is healed");
+        a_fault_is_healed(self, "the fault is healed");
         if self.fault.stopped.is_empty() || run.has_lasting_fault() {
             Box::pin(run.heal()).await?;
         }
         self.fault.began = Some(Instant::now());
-        self.start_stopped_workloads().await
+        workload::start_stopped_workloads(self).await
     }
 
     /// The index of the last `When` step before this one. A plain wait does nothing to Redis, and is none.
@@ -126,56 +97,87 @@ impl World {
     pub(super) fn record_faults(&mut self, run: &Run) {
         let faults = &run.observation.borrow().faults;
         for fault in faults.iter().skip(std::mem::replace(&mut self.fault.recorded, faults.len())) {
-            self.record(EventKind::Fault, &fault.what, Duration::from_millis(run.deployment.now_ms() - fault.at_ms));
+            record(self, EventKind::Fault, &fault.what, Duration::from_millis(run.deployment.now_ms() - fault.at_ms));
             (self.fault.began, self.fault.promoted) = (run.effective.get(), None);
         }
     }
 
-    /// Records a fault that does not hit the servers of the run, such as the restart of an application.
-    pub(crate) fn a_fault_begins(&mut self, what: &str) {
-        self.fault.began = Some(Instant::now());
-        self.record(EventKind::Fault, what, Duration::ZERO);
-    }
-
-    pub(crate) fn a_fault_is_healed(&mut self, what: &str) {
-        self.record(EventKind::Healed, what, Duration::ZERO);
-    }
-
-    fn record(&mut self, kind: EventKind, what: &str, ago: Duration) {
-        self.fault.events.push(Event { at: self.stage.evidence().clock().elapsed().saturating_sub(ago), kind, what: what.to_owned() });
-        let kind = match kind {
-            EventKind::Fault => "fault",
-            EventKind::Healed => "healed",
-            _ => "recovery",
-        };
-        self.stage.evidence().timeline(kind, json!({ kind: what }));
-    }
-
     pub(super) fn redis_is_back(&mut self) {
         if self.fault.began.is_some() {
-            self.record(EventKind::Ready, "Redis is ready again", Duration::ZERO);
+            record(self, EventKind::Ready, "Redis is ready again", Duration::ZERO);
         }
     }
+}
 
-    /// The report shows this limit beside the time that recovery took.
-    fn recovery_is_due(&mut self, since: Instant, time: Duration, by: &str, place: Option<Place>) {
-        let from = self.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
-        self.fault.limit = Some(Limit { span: Span { from, until: from + time }, by: by.to_owned(), place });
+pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultKind) -> Step {
+    let inject = async |run: &Run| {
+        if matches!(victim, Victim::Redis | Victim::Master) && run.has_faults() && !run.has_lasting_fault() {
+            run.await_masters(None).await?;
+        }
+        Box::pin(run.inject_fault(kind, &run.choose(victim).await?)).await?;
+        Ok(run.update_fault(|fault| (fault.outlived_grace, fault.was_graceful)))
+    };
+    // The built-in documents expect that the pod stays away. A team's scenario may be about the operator that replaces it.
+    if kind == FaultKind::Stop && world.stage.case.is_built_in() && world.stage.redis_object()?.made_for().is_some() {
+        return Err(Failure::skipped("an operator would replace the stopped pod; test its failover with `verify PATH --event failover`"));
     }
+    // A Compose service that is stopped keeps its container.
+    let like = if kind == FaultKind::Stop && world.stage.redis()?.of_compose { FaultKind::Kill } else { kind };
+    let (outlived_grace, was_graceful) = world.inject_with(Some(like.event()), inject).await?;
+    if was_graceful {
+        world.not_asked("a crash".into(), "was not tested: this cluster can only end the pod gracefully");
+    }
+    if outlived_grace {
+        world.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
+    }
+    // A team's promise of recovery depends on its restart policy. The built-in documents are about Kubernetes, and ask for none.
+    let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && !world.stage.case.is_built_in();
+    match world.stage.redis_object()?.missing_restart_policy().filter(|_| needs_restart) {
+        Some(place) => {
+            world.warn(Failure::violated_at(place, "the test starts Redis again, and Docker may not; set `restart: unless-stopped`"))
+        }
+        None => Ok(()),
+    }
+}
 
-    fn fault_began(&self) -> Step<Instant> {
-        self.fault.began.ok_or_else(|| Failure::broken("no earlier step injected a fault"))
-    }
+/// Records a fault that does not hit the servers of the run, such as the restart of an application.
+pub(crate) fn a_fault_begins(world: &mut World, what: &str) {
+    world.fault.began = Some(Instant::now());
+    record(world, EventKind::Fault, what, Duration::ZERO);
+}
 
-    /// Waits from now on until Redis is ready. `by` says where the limit comes from.
-    pub(super) async fn is_ready_within(&mut self, limit: Duration, by: &str) -> Step {
-        let Some(began) = self.fault.began else { return self.redis_becomes_ready(Some(limit)).await };
-        self.recovery_is_due(Instant::now(), limit, by, None);
-        self.redis_becomes_ready(Some(limit)).await?;
-        self.redis_is_back();
-        self.stage.note(format!("ready and answering {:.1} s after the fault", began.elapsed().as_secs_f64()));
-        Ok(())
-    }
+pub(crate) fn a_fault_is_healed(world: &mut World, what: &str) {
+    record(world, EventKind::Healed, what, Duration::ZERO);
+}
+
+fn record(world: &mut World, kind: EventKind, what: &str, ago: Duration) {
+    world.fault.events.push(Event { at: world.stage.evidence().clock().elapsed().saturating_sub(ago), kind, what: what.to_owned() });
+    let kind = match kind {
+        EventKind::Fault => "fault",
+        EventKind::Healed => "healed",
+        _ => "recovery",
+    };
+    world.stage.evidence().timeline(kind, json!({ kind: what }));
+}
+
+/// The report shows this limit beside the time that recovery took.
+fn recovery_is_due(world: &mut World, since: Instant, time: Duration, by: &str, place: Option<Place>) {
+    let from = world.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
+    world.fault.limit = Some(Limit { span: Span { from, until: from + time }, by: by.to_owned(), place });
+}
+
+fn fault_began(world: &World) -> Step<Instant> {
+    world.fault.began.ok_or_else(|| Failure::broken("no earlier step injected a fault"))
+}
+
+/// Waits from now on until Redis is ready. `by` says where the limit comes from.
+pub(super) async fn is_ready_within(world: &mut World, limit: Duration, by: &str) -> Step {
+    let Some(began) = world.fault.began else { return world.redis_becomes_ready(Some(limit)).await };
+    recovery_is_due(world, Instant::now(), limit, by, None);
+    world.redis_becomes_ready(Some(limit)).await?;
+    world.redis_is_back();
+    world.stage.note(format!("ready and answering {:.1} s after the fault", began.elapsed().as_secs_f64()));
+    Ok(())
 }
 
 declare!(a_victim_is_hit: InjectsFault);
@@ -183,7 +185,7 @@ declare!(a_victim_is_hit: InjectsFault);
 #[when(expr = "{victim} is {fault}")]
 async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words::Fault) -> Step {
     let is_total = (victim.0, fault.0) == (Victim::Redis, FaultKind::Isolate);
-    world.inject(victim.0, if is_total { FaultKind::Disconnect } else { fault.0 }).await
+    inject_fault(world, victim.0, if is_total { FaultKind::Disconnect } else { fault.0 }).await
 }
 
 declare!(redis_refuses_connections: InjectsFault, Lasts);
@@ -205,7 +207,7 @@ declare!(the_fault_lasts: Lasts);
 /// Waits, so that the fault has time to show its effect.
 #[when(expr = "the fault lasts for {duration}")]
 async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
-    world.fault_began()?;
+    fault_began(world)?;
     Ok(world.run().await?.pass(time.0).await?)
 }
 
@@ -237,7 +239,7 @@ async fn the_fault_is_healed(world: &mut World) -> Step {
 /// Fix otherwise: Check the pod's events and log in the evidence, and correct what holds it back.
 #[then(expr = "Redis is ready within {duration}")]
 async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
-    world.is_ready_within(limit.0, "the document").await
+    is_ready_within(world, limit.0, "the document").await
 }
 
 /// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts from the last fault or its healing.
@@ -248,8 +250,8 @@ async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
 /// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "Redis recovers within {duration}")]
 async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
-    let (run, began, limit) = (world.run().await?, world.fault_began()?, limit.0);
-    world.recovery_is_due(began, limit, "the document", None);
+    let (run, began, limit) = (world.run().await?, fault_began(world)?, limit.0);
+    recovery_is_due(world, began, limit, "the document", None);
     let (left, is_lasting) = (limit.saturating_sub(began.elapsed()), run.has_lasting_fault());
     let settling = if is_lasting { run.await_masters(Some(left)).await? } else { run.await_goal(Goal::Recovered, Some(left)).await? };
     let what = format!("Redis has not recovered after {:.1} s", limit.as_secs_f64());

@@ -3,7 +3,7 @@
 use crate::{
     base::wait::{Look, Until},
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World, words},
+    scenario::steps::{Failure, Step, World, faults::inject_fault, redis::sentinels, words},
     survival,
     survival::{
         Event, fault,
@@ -28,7 +28,7 @@ declare!(the_node_is_lost: InjectsFault, NeedsNodes, DisturbsCluster);
 /// Stops the node without warning. It stays off until the fault is healed.
 #[when(expr = "the node of {victim} is lost")]
 async fn the_node_is_lost(world: &mut World, victim: words::Victim) -> Step {
-    world.inject(victim.0, FaultKind::LoseNode).await
+    inject_fault(world, victim.0, FaultKind::LoseNode).await
 }
 
 declare!(the_node_is_drained: InjectsFault, NeedsNodes, DisturbsCluster);
@@ -38,7 +38,7 @@ async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
     if world.stage.redis().map(|redis| redis.workload.kind == "DaemonSet" || redis.of_compose)? {
         return Err(Failure::skipped("a drain evicts neither a DaemonSet nor a Compose service"));
     }
-    world.inject(victim.0, FaultKind::DrainNode).await
+    inject_fault(world, victim.0, FaultKind::DrainNode).await
 }
 
 /// The volume is tied to the lost node, so the new pod must wait for it. With a StatefulSet there may be no new pod yet.
@@ -94,7 +94,7 @@ async fn the_nodes_are_drained(world: &mut World) -> Step {
     };
     world.inject_with(Some(Event::NodeDrained), drain).await?;
     world.redis_becomes_ready(None).await?;
-    world.agreed().await.map(drop)
+    sentinels::agreed(world).await.map(drop)
 }
 
 declare!(the_whole_cluster_is_restarted: InjectsFault, DisturbsCluster);

@@ -4,7 +4,11 @@ use super::failover::{alone_at_most, old_master, roles_over_time};
 use crate::{
     base::wait::{Look, Until},
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{
+        Failure, Step, World,
+        faults::{a_fault_is_healed, fault_began},
+        redis::sentinels,
+    },
     survival::{
         Event,
         run::{Run, Victim},
@@ -19,28 +23,26 @@ use std::{
     time::{Duration, Instant},
 };
 
-impl World {
-    /// Makes the links among the pods of the chosen members lose packets. The first two of them show that it does.
-    async fn cut_among(&mut self, loss: Loss, verb: &str, choose: impl AsyncFnOnce(&Run) -> Step<Vec<Member>>) -> Step {
-        let cut = async |run: &Run| {
-            let members = choose(run).await?;
-            let other = members.iter().find(|member| member.uid != members[0].uid);
-            let other = other.ok_or_else(|| Failure::skipped(format!("this step needs two pods: {}", run.view())))?;
-            let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
-            run.begin_fault(&members, verb);
-            Ok(run.cut(&[], links, loss, Some(run.witness(&members[0], other)?)).await?)
-        };
-        self.inject_with(Some(Event::MasterIsolated), cut).await
-    }
+/// Makes the links among the pods of the chosen members lose packets. The first two of them show that it does.
+async fn cut_among(world: &mut World, loss: Loss, verb: &str, choose: impl AsyncFnOnce(&Run) -> Step<Vec<Member>>) -> Step {
+    let cut = async |run: &Run| {
+        let members = choose(run).await?;
+        let other = members.iter().find(|member| member.uid != members[0].uid);
+        let other = other.ok_or_else(|| Failure::skipped(format!("this step needs two pods: {}", run.view())))?;
+        let links = Link::among(&members.iter().map(|member| run.deployment.key(member)).collect());
+        run.begin_fault(&members, verb);
+        Ok(run.cut(&[], links, loss, Some(run.witness(&members[0], other)?)).await?)
+    };
+    world.inject_with(Some(Event::MasterIsolated), cut).await
 }
 
 declare!(the_sentinels_are_cut_off: InjectsFault);
 /// Blocks the network between the pods of the Sentinels, so that they cannot agree on a failover.
 #[when("the Sentinels are cut off from each other")]
 async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
-    world.monitor().await?;
+    sentinels::monitor(world).await?;
     let sentinels = async |run: &Run| Ok(run.view().members.into_iter().filter(|member| member.is_sentinel).collect());
-    world.cut_among(Loss::Every, "is cut off from the other Sentinels", sentinels).await
+    cut_among(world, Loss::Every, "is cut off from the other Sentinels", sentinels).await
 }
 
 declare!(packets_are_lost: InjectsFault);
@@ -48,16 +50,16 @@ declare!(packets_are_lost: InjectsFault);
 #[when(expr = "one packet in {int} is lost between the Redis and Sentinels")]
 async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
     let loss = NonZeroU16::new(packets).map(Loss::OneIn).ok_or_else(|| Failure::broken("there is no packet in 0"))?;
-    world.cut_among(loss, &format!("loses one packet in {packets}"), async |run: &Run| Ok(run.view().members)).await
+    cut_among(world, loss, &format!("loses one packet in {packets}"), async |run: &Run| Ok(run.view().members)).await
 }
 
 declare!(one_sentinel_is_cut_off: InjectsFault);
 /// Blocks the network between the master and one Sentinel in another pod. The other Sentinels still reach the master.
 #[when("one Sentinel is cut off from the healthy master")]
 async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
-    world.monitor().await?;
+    sentinels::monitor(world).await?;
     let pair = async |run: &Run| Ok([run.choose(Victim::Sentinel).await?, run.choose(Victim::Master).await?].concat());
-    world.cut_among(Loss::Every, "is cut off from the other", pair).await
+    cut_among(world, Loss::Every, "is cut off from the other", pair).await
 }
 
 /// The isolated master must refuse writes after `min-replicas-max-lag` and at most 4 more seconds.
@@ -66,7 +68,7 @@ async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
 /// Fix otherwise: Give every Redis the same `min-replicas-to-write` and `min-replicas-max-lag`.
 #[then("the isolated master refuses writes after min-replicas-max-lag")]
 async fn it_stops_acknowledging(world: &mut World) -> Step {
-    let (run, began) = (world.run().await?, world.fault_began()?);
+    let (run, began) = (world.run().await?, fault_began(world)?);
     let old = old_master(&run)?;
     let endpoint = run.deployment.endpoint(&old)?;
     let poll = || async {
@@ -111,7 +113,7 @@ async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
 /// Heals the faults of the network only. A pod that is frozen or stopped stays so.
 #[when("the network partition is healed")]
 async fn the_partition_is_healed(world: &mut World) -> Step {
-    world.a_fault_is_healed("the network partition is healed");
+    a_fault_is_healed(world, "the network partition is healed");
     world.run().await?.heal_links().await?;
     world.fault.began = Some(Instant::now());
     Ok(())

@@ -104,7 +104,7 @@ async fn every_node_takes_pods(world: &mut World) -> Step {
 /// Fix otherwise: Correct the `labelSelector` or the `topologyKey` of the anti-affinity, so that it keeps Redis pods on different nodes.
 #[then("a Redis pod is Pending because of its anti-affinity")]
 async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
-    let waits = world.await_pending(&["anti-affinity", "topology spread"]).await;
+    let waits = await_pending(world, &["anti-affinity", "topology spread"]).await;
     waits.map_err(|failure| failure.pointing_to(world.stage.place_of_affinity()))
 }
 
@@ -113,40 +113,37 @@ async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
 async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
     let redis = world.stage.redis()?;
     let missing = || Failure::violated_at(redis.role.data.place.clone(), format!("Redis mounts no claim at {}", redis.role.data.dir));
-    world.await_pending(&[redis.claim().ok_or_else(missing)?]).await
+    await_pending(world, &[redis.claim().ok_or_else(missing)?]).await
 }
 
-impl World {
-    /// Waits for a Redis pod that the scheduler refuses with one of these texts.
-    async fn await_pending(&mut self, reasons: &[&str]) -> Step {
-        let redis = self.stage.redis()?;
-        let wanted = redis.role.server.replicas.unwrap_or(1);
-        let poll = async |target: &dyn Target| {
-            let (placed, pending): (Vec<_>, Vec<_>) =
-                pods_of(target, &redis.workload).await?.into_iter().partition(|pod| json::has(pod, "/spec/nodeName"));
-            if placed.len() as u64 >= wanted {
-                let nodes: Vec<&str> = placed.iter().map(|pod| json::text(pod, "/spec/nodeName")).collect();
-                return Err(Failure::violated(format!("every Redis pod got a node: {}", nodes.join(", "))));
-            }
-            let events = target.list("Event", Some(&redis.workload.namespace)).await?;
-            let last: Vec<String> = pending.iter().map(|pod| last_event_of(&events, pod)).collect();
-            let refusal = last.iter().find(|event| reasons.iter().any(|reason| event.contains(reason))).cloned();
-            Ok(refusal
-                .map_or_else(|| Look::NotYet(format!("{} of {wanted} are on a node; {}", placed.len(), last.join("; "))), Look::Ready))
-        };
-        let what = format!("a pod of {} that is Pending because of {}", redis.workload, reasons.join(" or "));
-        let target = self
-            .stage
-            .standing()
-            .cloned()
-            .ok_or_else(|| Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs"))?;
-        let wait = Until::within(Duration::from_secs(60)).on(target.changes()).met(what, || poll(target.as_ref()));
-        // A StatefulSet creates no further pod while one crashes.
-        let waited = self.stage.while_these_start(std::slice::from_ref(&redis.workload), async { Ok(wait.await) }).await;
-        let refusal = waited.map_err(Failure::blocked)??;
-        self.stage.note(format!("the pod is Pending: {refusal}"));
-        Ok(())
-    }
+/// Waits for a Redis pod that the scheduler refuses with one of these texts.
+async fn await_pending(world: &mut World, reasons: &[&str]) -> Step {
+    let redis = world.stage.redis()?;
+    let wanted = redis.role.server.replicas.unwrap_or(1);
+    let poll = async |target: &dyn Target| {
+        let (placed, pending): (Vec<_>, Vec<_>) =
+            pods_of(target, &redis.workload).await?.into_iter().partition(|pod| json::has(pod, "/spec/nodeName"));
+        if placed.len() as u64 >= wanted {
+            let nodes: Vec<&str> = placed.iter().map(|pod| json::text(pod, "/spec/nodeName")).collect();
+            return Err(Failure::violated(format!("every Redis pod got a node: {}", nodes.join(", "))));
+        }
+        let events = target.list("Event", Some(&redis.workload.namespace)).await?;
+        let last: Vec<String> = pending.iter().map(|pod| last_event_of(&events, pod)).collect();
+        let refusal = last.iter().find(|event| reasons.iter().any(|reason| event.contains(reason))).cloned();
+        Ok(refusal.map_or_else(|| Look::NotYet(format!("{} of {wanted} are on a node; {}", placed.len(), last.join("; "))), Look::Ready))
+    };
+    let what = format!("a pod of {} that is Pending because of {}", redis.workload, reasons.join(" or "));
+    let target = world
+        .stage
+        .standing()
+        .cloned()
+        .ok_or_else(|| Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs"))?;
+    let wait = Until::within(Duration::from_secs(60)).on(target.changes()).met(what, || poll(target.as_ref()));
+    // A StatefulSet creates no further pod while one crashes.
+    let waited = world.stage.while_these_start(std::slice::from_ref(&redis.workload), async { Ok(wait.await) }).await;
+    let refusal = waited.map_err(Failure::blocked)??;
+    world.stage.note(format!("the pod is Pending: {refusal}"));
+    Ok(())
 }
 
 /// Checks the PersistentVolumeClaim of each Redis pod: its size, such as `10Gi`, and its storage class.

@@ -4,7 +4,10 @@ use super::node::last_victim;
 use crate::{
     base::wait::{Look, Until},
     manifest::{json::list, roles::ServicePort},
-    scenario::steps::{Failure, Premise, Step, World},
+    scenario::steps::{
+        Failure, Premise, Step, World,
+        faults::{fault_began, is_ready_within},
+    },
     survival::{run::Run, view::Member},
     targets::Target,
 };
@@ -67,7 +70,7 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
     let service = ServicePort::of_clients(&redis.role.server.services).map(|service| &service.key.name);
     let service =
         service.ok_or_else(|| Failure::violated(format!("no Service leads to {}, so that Redis cannot leave it", redis.workload)))?;
-    let (run, since) = (world.run().await?, world.data.refusing_since.map_or_else(|| world.fault_began(), Ok)?);
+    let (run, since) = (world.run().await?, world.data.refusing_since.map_or_else(|| fault_began(world), Ok)?);
     let victim = last_victim(&run)?;
     let address = Value::from(victim.ip.as_str());
     if !run.is_held(&victim) {
@@ -111,7 +114,7 @@ async fn it_is_restarted(world: &mut World) -> Step {
         return Err(failure.pointing_to(world.stage.place_of_field("/livenessProbe")));
     };
     let limit = limit + grace_of(world, "livenessProbe")?;
-    let (run, since) = (world.run().await?, world.fault_began()?);
+    let (run, since) = (world.run().await?, fault_began(world)?);
     let victim = last_victim(&run)?;
     // Any other fault restarts it without the probe.
     let is_silent = run.is_held(&victim) && !run.has_stopped_pods() || world.data.refusing_since.is_some();
@@ -144,7 +147,7 @@ async fn redis_is_ready_in_its_own_time(world: &mut World) -> Step {
     world.premise_of_change();
     // The kubelet waits 10 s before it restarts a container that has crashed before.
     let limit = world.stage.start_limit()? + world.stage.grace()? + Duration::from_secs(10);
-    world.is_ready_within(limit, "the probes and grace period of its manifests").await
+    is_ready_within(world, limit, "the probes and grace period of its manifests").await
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use crate::{
     plan::spec::declare,
     rules::logs,
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, Step, World, survival::inject_event},
     survival::Event,
 };
 use cucumber::{then, when};
@@ -13,7 +13,7 @@ declare!(redis_is_rolled_out: InjectsFault);
 #[when("Redis is rolled out")]
 async fn redis_is_rolled_out(world: &mut World) -> Step {
     world.steady_run().await?;
-    let injected = world.inject_event(Event::Rollout).await;
+    let injected = inject_event(world, Event::Rollout).await;
     let stuck = world.run().await?.observation.borrow().stuck_rollout.clone();
     if let Some(reason) = stuck {
         let strategy = world.stage.redis_object()?.place_of("/spec/strategy");

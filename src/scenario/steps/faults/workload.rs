@@ -5,6 +5,7 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
+        faults::a_fault_begins,
         stage::{live::pods_of, names},
     },
     targets::Target,
@@ -12,18 +13,16 @@ use crate::{
 use cucumber::when;
 use serde_json::json;
 
-impl World {
-    /// Scales each stopped workload up again, and waits until it is ready.
-    pub(super) async fn start_stopped_workloads(&mut self) -> Step {
-        let stopped = std::mem::take(&mut self.fault.stopped);
-        for (key, replicas) in &stopped {
-            self.stage.target().await?.patch(key, &json!({ "spec": { "replicas": replicas } })).await?;
-        }
-        for key in stopped.keys() {
-            self.stage.ready_pods(key, |_| Ok(true)).await?;
-        }
-        Ok(())
+/// Scales each stopped workload up again, and waits until it is ready.
+pub(super) async fn start_stopped_workloads(world: &mut World) -> Step {
+    let stopped = std::mem::take(&mut world.fault.stopped);
+    for (key, replicas) in &stopped {
+        world.stage.target().await?.patch(key, &json!({ "spec": { "replicas": replicas } })).await?;
     }
+    for key in stopped.keys() {
+        world.stage.ready_pods(key, |_| Ok(true)).await?;
+    }
+    Ok(())
 }
 
 declare!(the_workload_is_stopped: InjectsFault, NeedsApplications, Names(1, "workload"));
@@ -39,7 +38,7 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
     }
     world.stage.has_a_program(&key, &key.name)?;
     let replicas = world.stage.ready_pods(&key, |_| Ok(true)).await?.len() as u64;
-    world.a_fault_begins(&format!("{name} is stopped"));
+    a_fault_begins(world, &format!("{name} is stopped"));
     world.stage.target().await?.patch(&key, &json!({ "spec": { "replicas": 0 } })).await?;
     let poll = async |target: &dyn Target| {
         let left = pods_of(target, &key).await?.len();

@@ -7,7 +7,7 @@ use crate::{
     },
     scenario::{
         runbook::{Block, Ended, Runbook, Scope},
-        steps::{Failure, Step, World, client_pods::client_in},
+        steps::{Failure, Step, World, client_pods::client_in, own::ports},
     },
     survival::traffic::Client,
     targets::Target,
@@ -37,47 +37,45 @@ pub(crate) struct LocalCommand {
     reached: Arc<AtomicBool>,
 }
 
-impl World {
-    /// Opens a port for the master, and for each port of the Services in its namespace.
-    pub(in crate::scenario::steps) async fn local_command(&mut self, script: &str) -> Step<LocalCommand> {
-        #[cfg(feature = "docker")]
-        if crate::targets::docker::container().is_some() {
-            let reason = "the run is in a container, which lacks the programs and files of this machine; use the target local or kind";
-            return Err(Failure::unsupported(crate::targets::Capability::Field("commands on this machine".into()), reason));
-        }
-        let (master, set, namespace) = (self.port_of_master().await?, self.stage.set()?, self.stage.redis()?.workload.namespace);
-        let folder = self.stage.case.subject.config.root();
-        let known = [
-            ("REDIS_URL", master.url()),
-            ("REDIS_HOST", master.address.ip().to_string()),
-            ("REDIS_PORT", master.address.port().to_string()),
-            ("REDIS_USERNAME", master.login.username.unwrap_or_default()),
-            ("REDIS_PASSWORD", master.login.password.map(|password| password.expose().to_owned()).unwrap_or_default()),
-            ("REPOSITORY_ROOT", folder.display().to_string()),
-        ];
-        let mut environment: BTreeMap<String, String> = known.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        for service in set.of_kind("Service").filter(|service| service.namespace() == namespace) {
-            for entry in list(&service.json, "/spec/ports").iter().filter(|entry| matches!(text(entry, "/protocol"), "" | "TCP")) {
-                let Some(number) = entry["port"].as_u64() else { continue };
-                let address = self.port_of(&set, service, number).await?;
-                for (name, value) in variables(service.name(), entry["name"].as_str(), address) {
-                    environment.entry(name).or_insert(value);
-                }
+/// Opens a port for the master, and for each port of the Services in its namespace.
+pub(in crate::scenario::steps) async fn local_command(world: &mut World, script: &str) -> Step<LocalCommand> {
+    #[cfg(feature = "docker")]
+    if crate::targets::docker::container().is_some() {
+        let reason = "the run is in a container, which lacks the programs and files of this machine; use the target local or kind";
+        return Err(Failure::unsupported(crate::targets::Capability::Field("commands on this machine".into()), reason));
+    }
+    let (master, set, namespace) = (ports::port_of_master(world).await?, world.stage.set()?, world.stage.redis()?.workload.namespace);
+    let folder = world.stage.case.subject.config.root();
+    let known = [
+        ("REDIS_URL", master.url()),
+        ("REDIS_HOST", master.address.ip().to_string()),
+        ("REDIS_PORT", master.address.port().to_string()),
+        ("REDIS_USERNAME", master.login.username.unwrap_or_default()),
+        ("REDIS_PASSWORD", master.login.password.map(|password| password.expose().to_owned()).unwrap_or_default()),
+        ("REPOSITORY_ROOT", folder.display().to_string()),
+    ];
+    let mut environment: BTreeMap<String, String> = known.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    for service in set.of_kind("Service").filter(|service| service.namespace() == namespace) {
+        for entry in list(&service.json, "/spec/ports").iter().filter(|entry| matches!(text(entry, "/protocol"), "" | "TCP")) {
+            let Some(number) = entry["port"].as_u64() else { continue };
+            let address = ports::port_of(world, &set, service, number).await?;
+            for (name, value) in variables(service.name(), entry["name"].as_str(), address) {
+                environment.entry(name).or_insert(value);
             }
         }
-        self.grounds.has_commands = true;
-        let place = Place { line: 2, ..Place::of_file("bash") };
-        Ok(LocalCommand {
-            runbook: Runbook::within(std::env::temp_dir(), Scope { is_on_this_machine: true, ..self.stage.scope_of_runbooks() })
-                .map_err(|error| Failure::broken(error.to_string()))?,
-            block: Block { place, heading: String::new(), id: None, text: script.to_owned(), edits: Vec::new() },
-            target: self.stage.target_of_runbooks().await?,
-            folder,
-            environment,
-            client: client_in(self, &namespace).await?,
-            reached: Arc::clone(self.grounds.reached.get_or_insert_default()),
-        })
     }
+    world.grounds.has_commands = true;
+    let place = Place { line: 2, ..Place::of_file("bash") };
+    Ok(LocalCommand {
+        runbook: Runbook::within(std::env::temp_dir(), Scope { is_on_this_machine: true, ..world.stage.scope_of_runbooks() })
+            .map_err(|error| Failure::broken(error.to_string()))?,
+        block: Block { place, heading: String::new(), id: None, text: script.to_owned(), edits: Vec::new() },
+        target: world.stage.target_of_runbooks().await?,
+        folder,
+        environment,
+        client: client_in(world, &namespace).await?,
+        reached: Arc::clone(world.grounds.reached.get_or_insert_default()),
+    })
 }
 
 /// What Kubernetes gives a pod for one port of a Service. No API server may have checked the names, and one with `=` would set any variable.

@@ -8,7 +8,7 @@ use crate::{
     },
     scenario::{
         protocol::Refusal,
-        steps::{BoundStep, Failure, Step, World, fix_of_step, inspect, nearest},
+        steps::{BoundStep, Failure, Step, World, fix_of_step, inspect, nearest, recommendations},
     },
     verdicts::{Qualifier, finding::Finding},
 };
@@ -31,66 +31,64 @@ pub(crate) fn parse_steps(text: &str) -> Result<Vec<gherkin::Step>, String> {
     }
 }
 
-impl World {
-    pub(super) async fn run_steps(&mut self, text: &str) -> Step {
-        self.evidence().redactor().learn_from_output(text.as_bytes());
-        let own = definitions::of(&self.stage.case.subject.system.documents).map_err(|error| Failure::broken(error.to_string()))?;
-        let steps = expand(&parse_steps(text).map_err(Failure::broken)?, &Arc::new("your code".into()), &own);
-        let steps = steps.map_err(|error| Failure::broken(error.to_string()))?;
-        let bind = |step: &gherkin::Step| self.bind(step, &own).map_err(|why| Failure::broken(why).within(&written(step)));
-        let bound: Vec<_> = steps.iter().map(bind).collect::<Step<_>>()?;
+pub(super) async fn run_steps(world: &mut World, text: &str) -> Step {
+    world.evidence().redactor().learn_from_output(text.as_bytes());
+    let own = definitions::of(&world.stage.case.subject.system.documents).map_err(|error| Failure::broken(error.to_string()))?;
+    let steps = expand(&parse_steps(text).map_err(Failure::broken)?, &Arc::new("your code".into()), &own);
+    let steps = steps.map_err(|error| Failure::broken(error.to_string()))?;
+    let bind = |step: &gherkin::Step| bind_step(world, step, &own).map_err(|why| Failure::broken(why).within(&written(step)));
+    let bound: Vec<_> = steps.iter().map(bind).collect::<Step<_>>()?;
 
-        let (mut case, first) = (self.stage.case.clone(), self.step + 1);
-        Arc::make_mut(&mut case.scenario).steps.insert(first, steps.clone());
-        if case.manner() != self.stage.case.manner() {
-            let remedy = "tag the scenario @disruptive; a fixture can do it only on the target local";
-            return Err(Failure::broken(format!("{text:?} disturbs everything on the cluster; {remedy}")));
-        }
-        self.stage.case = case;
-        for ((step, role), bound) in steps.with_roles().zip(&bound) {
-            (self.step, self.inserted) = (self.step + 1, self.inserted + 1);
-            if let Err(failure) = self.run_step(step, bound).await {
-                if role == gherkin::StepType::When {
-                    self.grounds.failed_action = Some(self.step);
-                }
-                Arc::make_mut(&mut self.stage.case.scenario).steps.remove(self.step + 1..first + steps.len());
-                return Err(failure.within(&written(step)));
+    let (mut case, first) = (world.stage.case.clone(), world.step + 1);
+    Arc::make_mut(&mut case.scenario).steps.insert(first, steps.clone());
+    if case.manner() != world.stage.case.manner() {
+        let remedy = "tag the scenario @disruptive; a fixture can do it only on the target local";
+        return Err(Failure::broken(format!("{text:?} disturbs everything on the cluster; {remedy}")));
+    }
+    world.stage.case = case;
+    for ((step, role), bound) in steps.with_roles().zip(&bound) {
+        (world.step, world.inserted) = (world.step + 1, world.inserted + 1);
+        if let Err(failure) = run_step(world, step, bound).await {
+            if role == gherkin::StepType::When {
+                world.grounds.failed_action = Some(world.step);
             }
-        }
-        Ok(())
-    }
-
-    fn bind(&self, step: &gherkin::Step, own: &[Definition]) -> Result<BoundStep, String> {
-        match BoundStep::of(step) {
-            _ if RustStep::of(step).is_some() => Err("this step is written in Rust; call its function".into()),
-            Ok(Some(function)) => inspect(step).map(|_| function),
-            Ok(None) => Err(format!("this step is undefined; did you mean `{}`?", nearest(step, self.stage.built_ins(), own))),
-            Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
+            Arc::make_mut(&mut world.stage.case.scenario).steps.remove(world.step + 1..first + steps.len());
+            return Err(failure.within(&written(step)));
         }
     }
+    Ok(())
+}
 
-    /// A check whose premise did not occur fails at once: a plain test has no later moment at which to say so.
-    async fn run_step(&mut self, step: &gherkin::Step, bound: &BoundStep) -> Step {
-        self.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
-        let unmet = self.grounds.unmet.len();
-        bound.call(self).await.map_err(|failure| failure.or_fixed_by(self.fitting(&fix_of_step(bound))))?;
-        self.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
+fn bind_step(world: &World, step: &gherkin::Step, own: &[Definition]) -> Result<BoundStep, String> {
+    match BoundStep::of(step) {
+        _ if RustStep::of(step).is_some() => Err("this step is written in Rust; call its function".into()),
+        Ok(Some(function)) => inspect(step).map(|_| function),
+        Ok(None) => Err(format!("this step is undefined; did you mean `{}`?", nearest(step, world.stage.built_ins(), own))),
+        Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
     }
+}
 
-    /// What a report would print beside the tick, without the lines that an earlier call gave.
-    pub(super) fn new_notes(&mut self) -> Vec<String> {
-        let qualifiers = self.stage.changes().into_iter().chain(self.grounds.not_asked.iter().cloned());
-        let notes = qualifiers.map(|qualifier| match qualifier {
-            Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
-            change => format!("holds, {}", change.summary()),
-        });
-        let explained = |warning: Finding| Refusal::explained(&format!("warning: {}", warning.text), &[warning], false).text;
-        let warnings = self.warnings().into_iter().map(explained);
-        let mut all: Vec<String> = notes.chain(warnings).map(|note| self.evidence().redactor().text(&note)).collect();
-        let ShownNotes(shown) = self.state.get_mut();
-        all.retain(|note| shown.insert(note.clone()));
-        all
-    }
+/// A check whose premise did not occur fails at once: a plain test has no later moment at which to say so.
+async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> Step {
+    world.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
+    let unmet = world.grounds.unmet.len();
+    bound.call(world).await.map_err(|failure| failure.or_fixed_by(world.fitting(&fix_of_step(bound))))?;
+    world.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
+}
+
+/// What a report would print beside the tick, without the lines that an earlier call gave.
+pub(super) fn new_notes(world: &mut World) -> Vec<String> {
+    let qualifiers = world.stage.changes().into_iter().chain(world.grounds.not_asked.iter().cloned());
+    let notes = qualifiers.map(|qualifier| match qualifier {
+        Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
+        change => format!("holds, {}", change.summary()),
+    });
+    let explained = |warning: Finding| Refusal::explained(&format!("warning: {}", warning.text), &[warning], false).text;
+    let warnings = recommendations::warnings(world).into_iter().map(explained);
+    let mut all: Vec<String> = notes.chain(warnings).map(|note| world.evidence().redactor().text(&note)).collect();
+    let ShownNotes(shown) = world.state.get_mut();
+    all.retain(|note| shown.insert(note.clone()));
+    all
 }
 
 /// The notes that the team's code has got.

@@ -1,8 +1,8 @@
 //! Runs a team's own code in a scenario: its steps in Rust, and its commands on this machine. Both reach the deployment on loopback.
 
-mod command;
+pub(super) mod command;
 mod inner;
-mod ports;
+pub(super) mod ports;
 mod register;
 mod worker;
 
@@ -28,7 +28,7 @@ pub(crate) use worker::record_panic;
 
 /// The function of every step in Rust.
 pub(super) fn call_rust_step(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, Step> {
-    Box::pin(async move { world.call(&step).await })
+    Box::pin(async move { call(world, &step).await })
 }
 
 impl Stage {
@@ -39,103 +39,103 @@ impl Stage {
 }
 
 impl World {
-    async fn call(&mut self, step: &gherkin::Step) -> Step {
-        if self.stage.reads_only_files {
-            return Err(Failure::broken("Redis did not start"));
-        }
-        let own = RustStep::of(step).ok_or_else(|| Failure::broken("the step has no function"))?;
-        let lines = self.stage.case.scenario.lines(self.step);
-        self.grounds.reached.get_or_insert_default();
-        self.point_ports().await?;
-        let mut worker = self.state.get_mut::<Option<Worker>>().take().map_or_else(Worker::start, Ok)?;
-        let done = worker.call(own, step);
-        // A request looks at the next step. Behind those of the function, that must not be a check of the feature.
-        Arc::make_mut(&mut self.stage.case.scenario).steps.insert(self.step + 1, vec![step.clone()].into());
-        let result = Box::pin(self.serve(&mut worker, own, done)).await;
-        Arc::make_mut(&mut self.stage.case.scenario).steps.remove(self.step + 1..self.step + 2);
-        *self.state.get_mut::<Option<Worker>>() = Some(worker);
-        // Reports name the line of a step only if it is in a definition or gives no verdict.
-        result.map_err(|failure| match &lines[..] {
-            [Line { place, .. }] if failure.is_violation() => failure.within(&format!("{}:{}", place.file.display(), place.line)),
-            _ => failure,
-        })
-    }
-
-    /// Replies to the function until it returns. The first ask that fails decides the step, whatever the function makes of it.
-    async fn serve(&mut self, worker: &mut Worker, own: &RustStep, mut done: oneshot::Receiver<Step>) -> Step {
-        let (began, timeout, mut first_failure) = (Instant::now(), register::timeout(), None::<Failure>);
-        let result = loop {
-            let next = async {
-                tokio::select! {
-                    biased;
-                    result = &mut done => Err(result),
-                    Some(question) = worker.questions.recv() => Ok(question),
-                    never = self.follow_master() => match never {},
-                }
-            };
-            let (ask, asker) = match at_most(timeout.saturating_sub(began.elapsed()), "the function of the step", next).await {
-                Some(Ok(question)) => question,
-                Some(Err(result)) => break result.unwrap_or_else(|_| Err(Failure::broken("the thread for steps in Rust has ended"))),
-                None => {
-                    let remedy = "if it needs longer, raise Steps::timeout";
-                    break Err(Failure::broken(format!("the step of {} has not returned within {timeout:?}; {remedy}", own.location)));
-                }
-            };
-            let replied = Box::pin(self.reply_to(ask)).await;
-            first_failure = first_failure.or_else(|| replied.as_ref().err().cloned());
-            answer(asker, replied.map_err(|failure| self.refusal(failure)));
-        };
-        let result = worker.take_panic().map_or(result, Err);
-        first_failure.map_or_else(|| result.map_err(|failure| failure.undecided_if(self.broken_port())), Err)
-    }
-
     /// Fails if a task has panicked since the last step in Rust.
     pub(crate) fn check_own_tasks(&mut self) -> Step {
         let Some(failure) = self.state.get_mut::<Option<Worker>>().as_mut().and_then(Worker::take_panic) else { return Ok(()) };
-        Err(self.explained(failure.within("a task of a step in Rust panicked").undecided_if(self.broken_port())))
+        Err(self.explained(failure.within("a task of a step in Rust panicked").undecided_if(ports::broken_port(self))))
     }
 
     /// Whether the team's code has run steps, which the steps before them could not see coming.
     pub(in crate::scenario::steps) fn has_inserted_steps(&self) -> bool {
         self.inserted > 0
     }
+}
 
-    async fn reply_to(&mut self, ask: Ask) -> Step<Reply> {
-        Ok(match ask {
-            Ask::Steps(text) => {
-                self.grounds.has_asked = true;
-                let result = self.run_steps(&text).await;
-                let result = result.and(self.point_ports().await);
-                self.stage.limit_hit().await.map_or(result, Err)?;
-                Reply::Done(self.new_notes())
-            }
-            Ask::Earlier => {
-                let unmet = self.grounds.unmet.first().map(|premise| Failure::skipped(premise.reason()));
-                self.stage.limit_hit().await.or(unmet).map_or(Ok(()), Err)?;
-                Reply::Done(self.new_notes())
-            }
-            Ask::Answers => {
-                self.grounds.has_asked = true;
-                Reply::Answers(super::last_answers(self)?)
-            }
-            Ask::Service(name) => Reply::Address(self.port_of_service(&name).await?),
-            Ask::Master => Reply::Url(Hidden(self.port_of_master().await?.url())),
-        })
+async fn call(world: &mut World, step: &gherkin::Step) -> Step {
+    if world.stage.reads_only_files {
+        return Err(Failure::broken("Redis did not start"));
     }
+    let own = RustStep::of(step).ok_or_else(|| Failure::broken("the step has no function"))?;
+    let lines = world.stage.case.scenario.lines(world.step);
+    world.grounds.reached.get_or_insert_default();
+    ports::point_ports(world).await?;
+    let mut worker = world.state.get_mut::<Option<Worker>>().take().map_or_else(Worker::start, Ok)?;
+    let done = worker.call(own, step);
+    // A request looks at the next step. Behind those of the function, that must not be a check of the feature.
+    Arc::make_mut(&mut world.stage.case.scenario).steps.insert(world.step + 1, vec![step.clone()].into());
+    let result = Box::pin(serve(world, &mut worker, own, done)).await;
+    Arc::make_mut(&mut world.stage.case.scenario).steps.remove(world.step + 1..world.step + 2);
+    *world.state.get_mut::<Option<Worker>>() = Some(worker);
+    // Reports name the line of a step only if it is in a definition or gives no verdict.
+    result.map_err(|failure| match &lines[..] {
+        [Line { place, .. }] if failure.is_violation() => failure.within(&format!("{}:{}", place.file.display(), place.line)),
+        _ => failure,
+    })
+}
 
-    fn refusal(&self, failure: Failure) -> Refusal {
-        let failure = self.explained(failure);
-        let outcome = failure.clone().at(String::new());
-        let mut refusal = Refusal::explained(step_and_message(&outcome).1, failure.findings(), failure.is_violation());
-        refusal.text.extend(failure.fix().filter(|_| failure.findings().is_empty()).map(|fix| format!("\n  fix: {}", fix.text)));
-        Refusal { text: self.evidence().redactor().text(&refusal.text), ..refusal }
-    }
+/// Replies to the function until it returns. The first ask that fails decides the step, whatever the function makes of it.
+async fn serve(world: &mut World, worker: &mut Worker, own: &RustStep, mut done: oneshot::Receiver<Step>) -> Step {
+    let (began, timeout, mut first_failure) = (Instant::now(), register::timeout(), None::<Failure>);
+    let result = loop {
+        let next = async {
+            tokio::select! {
+                biased;
+                result = &mut done => Err(result),
+                Some(question) = worker.questions.recv() => Ok(question),
+                never = ports::follow_master(world) => match never {},
+            }
+        };
+        let (ask, asker) = match at_most(timeout.saturating_sub(began.elapsed()), "the function of the step", next).await {
+            Some(Ok(question)) => question,
+            Some(Err(result)) => break result.unwrap_or_else(|_| Err(Failure::broken("the thread for steps in Rust has ended"))),
+            None => {
+                let remedy = "if it needs longer, raise Steps::timeout";
+                break Err(Failure::broken(format!("the step of {} has not returned within {timeout:?}; {remedy}", own.location)));
+            }
+        };
+        let replied = Box::pin(reply_to(world, ask)).await;
+        first_failure = first_failure.or_else(|| replied.as_ref().err().cloned());
+        answer(asker, replied.map_err(|failure| refusal(world, failure)));
+    };
+    let result = worker.take_panic().map_or(result, Err);
+    first_failure.map_or_else(|| result.map_err(|failure| failure.undecided_if(ports::broken_port(world))), Err)
+}
 
-    /// Drops the state of the steps in Rust, and then closes the ports.
-    pub(in crate::scenario::steps) async fn end_own_code(&mut self) {
-        if let Some(worker) = self.state.get_mut::<Option<Worker>>().take() {
-            worker.end().await;
+async fn reply_to(world: &mut World, ask: Ask) -> Step<Reply> {
+    Ok(match ask {
+        Ask::Steps(text) => {
+            world.grounds.has_asked = true;
+            let result = inner::run_steps(world, &text).await;
+            let result = result.and(ports::point_ports(world).await);
+            world.stage.limit_hit().await.map_or(result, Err)?;
+            Reply::Done(inner::new_notes(world))
         }
-        self.close_ports();
+        Ask::Earlier => {
+            let unmet = world.grounds.unmet.first().map(|premise| Failure::skipped(premise.reason()));
+            world.stage.limit_hit().await.or(unmet).map_or(Ok(()), Err)?;
+            Reply::Done(inner::new_notes(world))
+        }
+        Ask::Answers => {
+            world.grounds.has_asked = true;
+            Reply::Answers(super::last_answers(world)?)
+        }
+        Ask::Service(name) => Reply::Address(ports::port_of_service(world, &name).await?),
+        Ask::Master => Reply::Url(Hidden(ports::port_of_master(world).await?.url())),
+    })
+}
+
+fn refusal(world: &World, failure: Failure) -> Refusal {
+    let failure = world.explained(failure);
+    let outcome = failure.clone().at(String::new());
+    let mut refusal = Refusal::explained(step_and_message(&outcome).1, failure.findings(), failure.is_violation());
+    refusal.text.extend(failure.fix().filter(|_| failure.findings().is_empty()).map(|fix| format!("\n  fix: {}", fix.text)));
+    Refusal { text: world.evidence().redactor().text(&refusal.text), ..refusal }
+}
+
+/// Drops the state of the steps in Rust, and then closes the ports.
+pub(in crate::scenario::steps) async fn end_own_code(world: &mut World) {
+    if let Some(worker) = world.state.get_mut::<Option<Worker>>().take() {
+        worker.end().await;
     }
+    ports::close_ports(world);
 }

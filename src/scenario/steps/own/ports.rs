@@ -84,108 +84,106 @@ fn encoded(text: &str) -> String {
     text.bytes().map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
 }
 
-impl World {
-    pub(super) async fn port_of_service(&mut self, name: &str) -> Step<SocketAddr> {
-        let set = self.stage.set()?;
-        let (service, port) = names::service(&set, name)?;
-        for workload in set.workloads() {
-            if workload.lasts() && services(&set, &workload).any(|other| other.key() == service.key()) {
-                self.stage.may_start(&workload.object.key())?;
-            }
+pub(super) async fn port_of_service(world: &mut World, name: &str) -> Step<SocketAddr> {
+    let set = world.stage.set()?;
+    let (service, port) = names::service(&set, name)?;
+    for workload in set.workloads() {
+        if workload.lasts() && services(&set, &workload).any(|other| other.key() == service.key()) {
+            world.stage.may_start(&workload.object.key())?;
         }
-        self.port_of(&set, service, port).await
     }
+    port_of(world, &set, service, port).await
+}
 
-    pub(super) async fn port_of(&mut self, set: &ManifestSet, service: &Object, port: u64) -> Step<SocketAddr> {
-        let key = service.key();
-        // The name of a headless Service leads straight to the pods.
-        let behind = set.workloads().find(|workload| services(set, workload).any(|other| other.key() == key));
-        let behind = behind.filter(|_| service.json["spec"]["clusterIP"] == "None");
-        let port = behind.and_then(|workload| targets(&[service], &workload, port).first().copied()).unwrap_or(port);
-        let port = u16::try_from(port).map_err(|_| Failure::broken(format!("{port} is no port")))?;
-        let endpoint = Endpoint::new(format!("{}.{}.svc.cluster.local", key.name, key.namespace), port);
-        self.listen(endpoint.to_string(), key.namespace, endpoint).await
+pub(super) async fn port_of(world: &mut World, set: &ManifestSet, service: &Object, port: u64) -> Step<SocketAddr> {
+    let key = service.key();
+    // The name of a headless Service leads straight to the pods.
+    let behind = set.workloads().find(|workload| services(set, workload).any(|other| other.key() == key));
+    let behind = behind.filter(|_| service.json["spec"]["clusterIP"] == "None");
+    let port = behind.and_then(|workload| targets(&[service], &workload, port).first().copied()).unwrap_or(port);
+    let port = u16::try_from(port).map_err(|_| Failure::broken(format!("{port} is no port")))?;
+    let endpoint = Endpoint::new(format!("{}.{}.svc.cluster.local", key.name, key.namespace), port);
+    listen(world, endpoint.to_string(), key.namespace, endpoint).await
+}
+
+pub(super) async fn port_of_master(world: &mut World) -> Step<Master> {
+    if world.run().await?.observation.borrow().topology == Topology::Cluster {
+        let remedy = "send it commands with steps, or test it through the Service of an application";
+        return Err(Failure::skipped(format!("a Redis Cluster redirects clients to pods that this machine cannot reach; {remedy}")));
     }
-
-    pub(super) async fn port_of_master(&mut self) -> Step<Master> {
-        if self.run().await?.observation.borrow().topology == Topology::Cluster {
-            let remedy = "send it commands with steps, or test it through the Service of an application";
-            return Err(Failure::skipped(format!("a Redis Cluster redirects clients to pods that this machine cannot reach; {remedy}")));
-        }
-        let master = self.first_master().await?;
-        if let Some(password) = &master.endpoint.password {
-            self.evidence().secret(password.expose());
-            self.evidence().secret(&encoded(password.expose()));
-        }
-        let address = self.listen(MASTER.into(), master.container.namespace, master.endpoint.clone()).await?;
-        self.point_ports().await?;
-        Ok(Master { address, login: master.endpoint })
+    let master = world.first_master().await?;
+    if let Some(password) = &master.endpoint.password {
+        world.evidence().secret(password.expose());
+        world.evidence().secret(&encoded(password.expose()));
     }
+    let address = listen(world, MASTER.into(), master.container.namespace, master.endpoint.clone()).await?;
+    point_ports(world).await?;
+    Ok(Master { address, login: master.endpoint })
+}
 
-    async fn listen(&mut self, key: String, namespace: String, endpoint: Endpoint) -> Step<SocketAddr> {
-        if let Some(known) = self.state.get::<Ports>().all.get(&key) {
-            return Ok(known.address);
-        }
-        let client = client_in(self, &namespace).await?;
-        let broken = |error: std::io::Error| Failure::broken(format!("no port on loopback can be opened: {error}"));
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(broken)?;
-        let address = listener.local_addr().map_err(broken)?;
-        self.evidence().timeline("port", json!({ "address": address, "to": key }));
-        let (way, ways) = watch::channel(Way { client, endpoint, master: None, deposed: broadcast::Sender::new(64) });
-        let accepting = accept(listener, ways, Arc::clone(self.grounds.reached.get_or_insert_default()), self.evidence().clone());
-        let ports = self.state.get_mut::<Ports>();
-        ports.listeners.spawn(accepting);
-        ports.all.insert(key, Port { address, namespace, way });
-        Ok(address)
+async fn listen(world: &mut World, key: String, namespace: String, endpoint: Endpoint) -> Step<SocketAddr> {
+    if let Some(known) = world.state.get::<Ports>().all.get(&key) {
+        return Ok(known.address);
     }
+    let client = client_in(world, &namespace).await?;
+    let broken = |error: std::io::Error| Failure::broken(format!("no port on loopback can be opened: {error}"));
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(broken)?;
+    let address = listener.local_addr().map_err(broken)?;
+    world.evidence().timeline("port", json!({ "address": address, "to": key }));
+    let (way, ways) = watch::channel(Way { client, endpoint, master: None, deposed: broadcast::Sender::new(64) });
+    let accepting = accept(listener, ways, Arc::clone(world.grounds.reached.get_or_insert_default()), world.evidence().clone());
+    let ports = world.state.get_mut::<Ports>();
+    ports.listeners.spawn(accepting);
+    ports.all.insert(key, Port { address, namespace, way });
+    Ok(address)
+}
 
-    /// Follows what steps have changed: another master, or a client pod that has ended.
-    pub(super) async fn point_ports(&mut self) -> Step {
-        let ended = self.state.get::<Ports>().all.values().filter(|port| port.way.borrow().client.has_ended());
-        for (namespace, way) in ended.map(|port| (port.namespace.clone(), port.way.clone())).collect::<Vec<_>>() {
-            let client = client_in(self, &namespace).await?;
-            way.send_modify(|way| way.client = client);
-        }
-        let Some(way) = self.state.get::<Ports>().all.get(MASTER).map(|port| port.way.clone()) else { return Ok(()) };
-        let run = self.run().await?;
-        point(&run, &way).await
+/// Follows what steps have changed: another master, or a client pod that has ended.
+pub(super) async fn point_ports(world: &mut World) -> Step {
+    let ended = world.state.get::<Ports>().all.values().filter(|port| port.way.borrow().client.has_ended());
+    for (namespace, way) in ended.map(|port| (port.namespace.clone(), port.way.clone())).collect::<Vec<_>>() {
+        let client = client_in(world, &namespace).await?;
+        way.send_modify(|way| way.client = client);
     }
+    let Some(way) = world.state.get::<Ports>().all.get(MASTER).map(|port| port.way.clone()) else { return Ok(()) };
+    let run = world.run().await?;
+    point(&run, &way).await
+}
 
-    /// The same after a poll. A command that is sent again must find the master that there is then.
-    pub(in crate::scenario::steps) async fn point_ports_again(&mut self) -> Step {
-        let run = self.run().await?;
+/// The same after a poll. A command that is sent again must find the master that there is then.
+pub(in crate::scenario::steps) async fn point_ports_again(world: &mut World) -> Step {
+    let run = world.run().await?;
+    run.poll().await?;
+    drop(run);
+    point_ports(world).await
+}
+
+/// After a fault, keeps polling while the team's code runs. So its connections and the scenario's clients follow the master.
+pub(super) async fn follow_master(world: &World) -> Infallible {
+    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults()) else { return std::future::pending().await };
+    let poll = async || -> Step {
         run.poll().await?;
-        drop(run);
-        self.point_ports().await
-    }
-
-    /// After a fault, keeps polling while the team's code runs. So its connections and the scenario's clients follow the master.
-    pub(super) async fn follow_master(&self) -> Infallible {
-        let Some(run) = self.engine.run.as_ref().filter(|run| run.has_faults()) else { return std::future::pending().await };
-        let poll = async || -> Step {
-            run.poll().await?;
-            match self.state.get::<Ports>().all.get(MASTER) {
-                Some(port) => point(run, &port.way).await,
-                None => Ok(()),
-            }
-        };
-        loop {
-            watched(drop, pause(EVERY)).await;
-            if let Err(failure) = poll().await {
-                self.evidence().timeline("port", json!({ "error": failure.to_string() }));
-            }
+        match world.state.get::<Ports>().all.get(MASTER) {
+            Some(port) => point(run, &port.way).await,
+            None => Ok(()),
+        }
+    };
+    loop {
+        watched(drop, pause(EVERY)).await;
+        if let Err(failure) = poll().await {
+            world.evidence().timeline("port", json!({ "error": failure.to_string() }));
         }
     }
+}
 
-    /// Why connections may have failed although the deployment was right.
-    pub(super) fn broken_port(&self) -> Option<String> {
-        let has_ended = self.state.get::<Ports>().all.values().any(|port| port.way.borrow().client.has_ended());
-        has_ended.then(|| "the client pod that relays the connections has ended".to_owned())
-    }
+/// Why connections may have failed although the deployment was right.
+pub(super) fn broken_port(world: &World) -> Option<String> {
+    let has_ended = world.state.get::<Ports>().all.values().any(|port| port.way.borrow().client.has_ended());
+    has_ended.then(|| "the client pod that relays the connections has ended".to_owned())
+}
 
-    pub(super) fn close_ports(&mut self) {
-        *self.state.get_mut::<Ports>() = Ports::default();
-    }
+pub(super) fn close_ports(world: &mut World) {
+    *world.state.get_mut::<Ports>() = Ports::default();
 }
 
 async fn point(run: &Run, way: &watch::Sender<Way>) -> Step {

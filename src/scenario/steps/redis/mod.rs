@@ -24,43 +24,43 @@ use serde_json::Value;
 use std::time::Duration;
 
 impl World {
-    /// Waits until a number in the master's `INFO` fits.
-    pub(crate) async fn await_info(&mut self, limit: Duration, what: &str, name: &str, fits: impl Fn(u64) -> bool) -> Step {
-        let (endpoint, client) = (self.endpoint(0).await?, self.client().await?);
-        let poll = || async {
-            let reply = client.command(&endpoint, &["INFO"]).await?;
-            let info = reply.text().ok_or_else(|| Failure::broken(format!("INFO is answered with {reply}")))?;
-            let number = replies::field(&info, name).and_then(|number| number.parse().ok());
-            let number = number.ok_or_else(|| match replies::field(&info, "aof_enabled") {
-                Some("0") if name.starts_with("aof_") => Failure::absent("the append-only file is off"),
-                _ => Failure::broken(format!("INFO has no {name}")),
-            })?;
-            Ok(if fits(number) { Look::Ready(()) } else { Look::NotYet(format!("{name} is {number}")) })
-        };
-        Until::within(limit).met(what, poll).await
-    }
-
     /// One setting of the first master. Other masters count as not asked.
     pub(super) async fn setting(&mut self, name: &str) -> Step<String> {
         let master = self.first_master().await?;
         self.setting_of(&master, name).await?.ok_or_else(|| no_setting(name))
     }
+}
 
-    /// Fails with every master whose setting does not fit.
-    async fn each_master_has(&mut self, name: &str, fits: impl Fn(&str) -> bool) -> Step {
-        let (masters, mut seen, mut places) = (self.every_master().await?, Vec::new(), Vec::new());
-        for master in &masters {
-            let value = self.setting_of(master, name).await?.ok_or_else(|| no_setting(name))?;
-            if !fits(&value) {
-                seen.push(format!("{value:?}{}", master.among(&masters)));
-                places.push(master.place_of_setting(name));
-            }
+/// Waits until a number in the master's `INFO` fits.
+pub(crate) async fn await_info(world: &mut World, limit: Duration, what: &str, name: &str, fits: impl Fn(u64) -> bool) -> Step {
+    let (endpoint, client) = (world.endpoint(0).await?, world.client().await?);
+    let poll = || async {
+        let reply = client.command(&endpoint, &["INFO"]).await?;
+        let info = reply.text().ok_or_else(|| Failure::broken(format!("INFO is answered with {reply}")))?;
+        let number = replies::field(&info, name).and_then(|number| number.parse().ok());
+        let number = number.ok_or_else(|| match replies::field(&info, "aof_enabled") {
+            Some("0") if name.starts_with("aof_") => Failure::absent("the append-only file is off"),
+            _ => Failure::broken(format!("INFO has no {name}")),
+        })?;
+        Ok(if fits(number) { Look::Ready(()) } else { Look::NotYet(format!("{name} is {number}")) })
+    };
+    Until::within(limit).met(what, poll).await
+}
+
+/// Fails with every master whose setting does not fit.
+async fn each_master_has(world: &mut World, name: &str, fits: impl Fn(&str) -> bool) -> Step {
+    let (masters, mut seen, mut places) = (world.every_master().await?, Vec::new(), Vec::new());
+    for master in &masters {
+        let value = world.setting_of(master, name).await?.ok_or_else(|| no_setting(name))?;
+        if !fits(&value) {
+            seen.push(format!("{value:?}{}", master.among(&masters)));
+            places.push(master.place_of_setting(name));
         }
-        if seen.is_empty() {
-            return Ok(());
-        }
-        Err(Failure::violated(format!("{name} is {}", seen.join(", "))).pointing_to(places.first().cloned()).standing_at(places))
     }
+    if seen.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::violated(format!("{name} is {}", seen.join(", "))).pointing_to(places.first().cloned()).standing_at(places))
 }
 
 fn no_setting(name: &str) -> Failure {
@@ -376,7 +376,7 @@ async fn redis_may_not_write(world: &mut World) -> Step {
     }
     // A Redis with a log file of its own shows no reason.
     let has_log_file = world.stage.redis()?.role.server.config.value("logfile").is_some_and(|file| !file.is_empty());
-    world.redis_ends_with(if has_log_file { "" } else { "Permission denied" }).await?;
+    settings::redis_ends_with(world, if has_log_file { "" } else { "Permission denied" }).await?;
     world.stage.note(format!("{REFUTED}persistence takes more than one change; without fsGroup Redis cannot write to a new volume"));
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Failure, Step, World, stage::obstacles::missing_image},
+    scenario::steps::{Failure, Step, World, stage::obstacles::missing_image, survival::diagnose},
     survival::{
         replies,
         run::{Goal, Run},
@@ -20,84 +20,84 @@ const NO_SENTINEL: &str = "no container runs Sentinel";
 /// Source: <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinels-and-replicas-auto-discovery>.
 const SEARCH: Duration = Duration::from_secs(2 * (2 + 10));
 
-impl World {
-    /// What the Sentinels reported of the master before any fault. Steps about Sentinels start with this.
-    pub(in crate::scenario::steps) async fn monitor(&mut self) -> Step<Monitor> {
-        let roles = self.stage.roles()?;
-        let sentinel = &roles.sentinels.first().ok_or_else(|| Failure::absent(NO_SENTINEL))?.server.id;
-        let run = self.run().await?;
-        if let Some(without) = run.plan.applied.left_out(&sentinel.workload, &sentinel.name) {
-            return Err(missing_image(without, "redis-sentinel"));
+/// What the Sentinels reported of the master before any fault. Steps about Sentinels start with this.
+pub(in crate::scenario::steps) async fn monitor(world: &mut World) -> Step<Monitor> {
+    let roles = world.stage.roles()?;
+    let sentinel = &roles.sentinels.first().ok_or_else(|| Failure::absent(NO_SENTINEL))?.server.id;
+    let run = world.run().await?;
+    if let Some(without) = run.plan.applied.left_out(&sentinel.workload, &sentinel.name) {
+        return Err(missing_image(without, "redis-sentinel"));
+    }
+    let before = run.observation.borrow().before.clone();
+    let monitor = before.view.monitors().next().map(|(_, monitor)| monitor.clone());
+    match monitor {
+        Some(monitor) => Ok(monitor),
+        None => {
+            Err(diagnose::unhealthy(world, &run, "no Sentinel monitors a master", before).await.pointing_to(Some(sentinel.place.clone())))
         }
-        let before = run.observation.borrow().before.clone();
-        let monitor = before.view.monitors().next().map(|(_, monitor)| monitor.clone());
-        match monitor {
-            Some(monitor) => Ok(monitor),
-            None => Err(self.unhealthy(&run, "no Sentinel monitors a master", before).await.pointing_to(Some(sentinel.place.clone()))),
+    }
+}
+
+pub(in crate::scenario::steps) async fn down_after_time(world: &mut World) -> Step<Duration> {
+    Ok(Duration::from_millis(monitor(world).await?.down_after_ms))
+}
+
+/// Waits until the pods have started and agree on one master. The Sentinels may still count members that are gone.
+pub(in crate::scenario::steps) async fn agreed(world: &mut World) -> Step<Rc<Run>> {
+    let down_after = down_after_time(world).await?;
+    agreed_after(world, down_after).await
+}
+
+/// The same, where a lost master is missed after `down_after`.
+async fn agreed_after(world: &mut World, down_after: Duration) -> Step<Rc<Run>> {
+    let limit = world.stage.start_limit()? + down_after + SEARCH;
+    let run = world.run().await?;
+    // Without a fault, the start has had that time.
+    let settling = run.await_goal(Goal::Agreed, run.has_faults().then_some(limit)).await?;
+    world.is_settled(&run, "the servers do not agree on one master", settling).await.map(|()| run)
+}
+
+/// The same, and each Sentinel counts exactly the members that there are.
+async fn all_agree(world: &mut World) -> Step<Rc<Run>> {
+    let run = agreed(world).await?;
+    let others = |are_sentinels| (run.expected_pods(are_sentinels) as u64).saturating_sub(1);
+    let poll = || async {
+        let view = run.poll().await?;
+        let wrong = view.monitors().find(|(_, monitor)| (monitor.replicas, monitor.other_sentinels) != (others(false), others(true)));
+        Ok(wrong.map_or(Look::Ready(()), |(member, Monitor { replicas, other_sentinels, .. })| {
+            Look::NotYet(format!("the Sentinel of {} counts {replicas} replicas and {other_sentinels} other Sentinels", member.pod))
+        }))
+    };
+    let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(250));
+    let counted = wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await;
+    let change =
+        "Give each Sentinel a `sentinel myid` and an announced name that outlive its pod. After scaling down, run `SENTINEL RESET *`.";
+    let Err(late) = counted else { return Ok(run) };
+    let failure = late.standing_at(world.stage.place_of_monitor()).fixed_by(change);
+    Err(diagnose::miscounted(world, &run, failure).await)
+}
+
+/// Compares the ledger with each Redis, once the replicas have caught up. One that was cut off counts as linked before that.
+pub(in crate::scenario::steps) async fn each_has(world: &mut World, run: &Run, ledger: &Ledger) -> Step {
+    let written = run.poll().await?.masters().map(|(_, master)| master.offset).max().unwrap_or(0);
+    let poll = || async {
+        let view = run.poll().await?;
+        let caught_up = view.redis().filter(|(_, redis)| redis.offset >= written).count();
+        Ok(if caught_up >= run.expected_pods(false) { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
+    };
+    let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(100));
+    wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await?;
+    let all = world.every_redis().await?;
+    let mut failures = Vec::new();
+    for redis in &all {
+        let comparison = world.engine.compared.insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
+        if !comparison.is_whole() {
+            failures.push(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)));
         }
     }
-
-    pub(in crate::scenario::steps) async fn down_after(&mut self) -> Step<Duration> {
-        Ok(Duration::from_millis(self.monitor().await?.down_after_ms))
-    }
-
-    /// Waits until the pods have started and agree on one master. The Sentinels may still count members that are gone.
-    pub(in crate::scenario::steps) async fn agreed(&mut self) -> Step<Rc<Run>> {
-        let down_after = self.down_after().await?;
-        self.agreed_after(down_after).await
-    }
-
-    /// The same, where a lost master is missed after `down_after`.
-    async fn agreed_after(&mut self, down_after: Duration) -> Step<Rc<Run>> {
-        let limit = self.stage.start_limit()? + down_after + SEARCH;
-        let run = self.run().await?;
-        // Without a fault, the start has had that time.
-        let settling = run.await_goal(Goal::Agreed, run.has_faults().then_some(limit)).await?;
-        self.is_settled(&run, "the servers do not agree on one master", settling).await.map(|()| run)
-    }
-
-    /// The same, and each Sentinel counts exactly the members that there are.
-    async fn all_agree(&mut self) -> Step<Rc<Run>> {
-        let run = self.agreed().await?;
-        let others = |are_sentinels| (run.expected_pods(are_sentinels) as u64).saturating_sub(1);
-        let poll = || async {
-            let view = run.poll().await?;
-            let wrong = view.monitors().find(|(_, monitor)| (monitor.replicas, monitor.other_sentinels) != (others(false), others(true)));
-            Ok(wrong.map_or(Look::Ready(()), |(member, Monitor { replicas, other_sentinels, .. })| {
-                Look::NotYet(format!("the Sentinel of {} counts {replicas} replicas and {other_sentinels} other Sentinels", member.pod))
-            }))
-        };
-        let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(250));
-        let counted = wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await;
-        let change =
-            "Give each Sentinel a `sentinel myid` and an announced name that outlive its pod. After scaling down, run `SENTINEL RESET *`.";
-        let Err(late) = counted else { return Ok(run) };
-        let failure = late.standing_at(self.stage.place_of_monitor()).fixed_by(change);
-        Err(self.miscounted(&run, failure).await)
-    }
-
-    /// Compares the ledger with each Redis, once the replicas have caught up. One that was cut off counts as linked before that.
-    pub(in crate::scenario::steps) async fn each_has(&mut self, run: &Run, ledger: &Ledger) -> Step {
-        let written = run.poll().await?.masters().map(|(_, master)| master.offset).max().unwrap_or(0);
-        let poll = || async {
-            let view = run.poll().await?;
-            let caught_up = view.redis().filter(|(_, redis)| redis.offset >= written).count();
-            Ok(if caught_up >= run.expected_pods(false) { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
-        };
-        let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(100));
-        wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await?;
-        let all = self.every_redis().await?;
-        let mut failures = Vec::new();
-        for redis in &all {
-            let comparison = self.engine.compared.insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
-            if !comparison.is_whole() {
-                failures.push(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)));
-            }
-        }
-        Failure::all(failures)?;
-        self.stage.note(format!("each of {} Redis has all {} acknowledged writes", all.len(), ledger.acknowledged()));
-        Ok(())
-    }
+    Failure::all(failures)?;
+    world.stage.note(format!("each of {} Redis has all {} acknowledged writes", all.len(), ledger.acknowledged()));
+    Ok(())
 }
 
 /// Waits until there is one master with this many connected replicas. If there are Sentinels, each must know all of them.
@@ -107,7 +107,7 @@ impl World {
 async fn one_is_master(world: &mut World, replicas: u64) -> Step {
     // The built-in documents promise Sentinels, so a set without them must not pass. A team may run plain replicas.
     let is_watched = world.stage.case.is_built_in() || !world.stage.roles()?.sentinels.is_empty();
-    let down_after = if is_watched { world.down_after().await? } else { Duration::ZERO };
+    let down_after = if is_watched { down_after_time(world).await? } else { Duration::ZERO };
     if world.run().await?.view().topology() == Topology::Cluster {
         let instead = "send \"INFO replication\" to each master and check the field \"connected_slaves\"";
         return Err(Failure::skipped(format!("a Redis Cluster has a master for each shard; {instead}")));
@@ -118,7 +118,7 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
         return Err(Failure::violated_at(place, format!("{asked} Redis are asked for"))
             .fixed_by(format!("Run {} Redis pods: set `replicas`.", replicas + 1)));
     }
-    let run = world.agreed_after(down_after).await?;
+    let run = agreed_after(world, down_after).await?;
     // Without Sentinels, masters that do not know each other are no fault by themselves.
     let poll = || async {
         let view = run.poll().await?;
@@ -137,15 +137,15 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
 /// Fix: Let all Sentinels monitor one master, and reach each other at the addresses that they announce.
 #[then("all Sentinels agree on the master and know each other")]
 async fn every_sentinel_names_the_same(world: &mut World) -> Step {
-    world.all_agree().await.map(drop)
+    all_agree(world).await.map(drop)
 }
 
 /// Waits until the replicas are up to date and then reads back all acknowledged writes from each Redis.
 /// Fix: Let a Redis that starts follow the current master, and wait for the replicas before the master is replaced.
 #[then("master and replicas have every acknowledged write")]
 async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
-    let (ledger, run) = (world.ledger().await?, world.all_agree().await?);
-    world.each_has(&run, &ledger).await
+    let (ledger, run) = (world.ledger().await?, all_agree(world).await?);
+    each_has(world, &run, &ledger).await
 }
 
 /// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
@@ -163,7 +163,7 @@ async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
 #[then("the quorum is a majority of the Sentinels")]
 async fn their_quorum_is_a_majority(world: &mut World) -> Step {
     let mut failures = Vec::new();
-    for (member, monitor) in world.all_agree().await?.view().monitors() {
+    for (member, monitor) in all_agree(world).await?.view().monitors() {
         let (name, quorum, all) = (&member.pod, monitor.quorum, monitor.other_sentinels + 1);
         if quorum != all / 2 + 1 {
             let seen = format!("the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}", all / 2 + 1);

@@ -6,6 +6,7 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
+        redis::each_master_has,
         stage::{
             Stage,
             live::{container_in, pods_of, restarts},
@@ -41,33 +42,6 @@ fn paste(set: &mut ManifestSet, text: &str) -> Step {
 }
 
 impl World {
-    /// Applies the variant with the settings that the step quotes.
-    async fn apply_with(&mut self, name: &str, step: &gherkin::Step) -> Step {
-        let text = step.docstring.as_deref().ok_or_else(|| Failure::broken("the feature quotes no settings"))?;
-        self.stage.derived.added.push("settings");
-        self.stage.apply_changed(name, |_, set| paste(set, text)).await
-    }
-
-    /// Waits for a Redis that has exited with this text in its log.
-    pub(in crate::scenario::steps) async fn redis_ends_with(&mut self, text: &str) -> Step {
-        let redis = self.stage.redis()?;
-        let poll = async |target: &dyn Target| {
-            let mut last = String::from("none has ended");
-            for pod in pods_of(target, &redis.workload).await?.iter().filter(|pod| restarts(pod, &redis.container) > 0) {
-                // A cluster may have removed the last container while the next one starts.
-                let log = target.logs(&container_in(pod, &redis.container), true).await;
-                last = log.map_or_else(|error| error.to_string(), |log| String::from_utf8_lossy(&log).into_owned());
-                if last.contains(text) {
-                    return Ok(Look::Ready(last.lines().rfind(|line| line.contains(text)).unwrap_or("nothing").to_owned()));
-                }
-            }
-            Ok(Look::NotYet(last))
-        };
-        let line = self.stage.watch(self.stage.start_limit()?, format!("a Redis that ends with {text:?}"), poll).await?;
-        self.stage.note(format!("Redis exits and logs {line}"));
-        Ok(())
-    }
-
     /// Skips the scenario unless every Redis runs with these settings: a start script may override them.
     pub(in crate::scenario::steps) async fn confirm_settings(&mut self, settings: &[(&str, &str)]) -> Step {
         let normal = |value: &str| roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string());
@@ -84,37 +58,64 @@ impl World {
         }
         Ok(())
     }
+}
 
-    /// Waits for Redis and confirms the memory settings that the step quotes. Redis reports many others in another form.
-    async fn runs_with_settings(&mut self, step: &gherkin::Step) -> Step {
-        self.redis_becomes_ready(None).await?;
-        self.confirm_variant().await?;
-        let lines = step.docstring.iter().flat_map(|text| text.lines()).filter_map(|line| line.split_once(' '));
-        let memory = lines.filter(|(name, _)| name.starts_with("maxmemory")).map(|(name, value)| (name, value.trim_matches([' ', '"'])));
-        self.confirm_settings(&memory.collect::<Vec<_>>()).await
-    }
+/// Applies the variant with the settings that the step quotes.
+async fn apply_with(world: &mut World, name: &str, step: &gherkin::Step) -> Step {
+    let text = step.docstring.as_deref().ok_or_else(|| Failure::broken("the feature quotes no settings"))?;
+    world.stage.derived.added.push("settings");
+    world.stage.apply_changed(name, |_, set| paste(set, text)).await
+}
+
+/// Waits for a Redis that has exited with this text in its log.
+pub(in crate::scenario::steps) async fn redis_ends_with(world: &mut World, text: &str) -> Step {
+    let redis = world.stage.redis()?;
+    let poll = async |target: &dyn Target| {
+        let mut last = String::from("none has ended");
+        for pod in pods_of(target, &redis.workload).await?.iter().filter(|pod| restarts(pod, &redis.container) > 0) {
+            // A cluster may have removed the last container while the next one starts.
+            let log = target.logs(&container_in(pod, &redis.container), true).await;
+            last = log.map_or_else(|error| error.to_string(), |log| String::from_utf8_lossy(&log).into_owned());
+            if last.contains(text) {
+                return Ok(Look::Ready(last.lines().rfind(|line| line.contains(text)).unwrap_or("nothing").to_owned()));
+            }
+        }
+        Ok(Look::NotYet(last))
+    };
+    let line = world.stage.watch(world.stage.start_limit()?, format!("a Redis that ends with {text:?}"), poll).await?;
+    world.stage.note(format!("Redis exits and logs {line}"));
+    Ok(())
+}
+
+/// Waits for Redis and confirms the memory settings that the step quotes. Redis reports many others in another form.
+async fn runs_with_settings(world: &mut World, step: &gherkin::Step) -> Step {
+    world.redis_becomes_ready(None).await?;
+    world.confirm_variant().await?;
+    let lines = step.docstring.iter().flat_map(|text| text.lines()).filter_map(|line| line.split_once(' '));
+    let memory = lines.filter(|(name, _)| name.starts_with("maxmemory")).map(|(name, value)| (name, value.trim_matches([' ', '"'])));
+    world.confirm_settings(&memory.collect::<Vec<_>>()).await
 }
 
 /// Replaces lines of the Redis configuration by those below the step and applies the manifests, without waiting for Redis.
 #[when("the manifests are applied with these settings")]
 async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
-    world.apply_with(".", step).await
+    apply_with(world, ".", step).await
 }
 
 declare!(redis_runs_with_these_settings: StartsRedis);
 /// Replaces lines of the Redis configuration by those below the step and waits until Redis is ready.
 #[given("Redis runs with these settings")]
 async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
-    world.apply_with(".", step).await?;
-    world.runs_with_settings(step).await
+    apply_with(world, ".", step).await?;
+    runs_with_settings(world, step).await
 }
 
 declare!(redis_runs_from_the_variant_with_these_settings: StartsRedis, MayAddPods, Names(1, "variant"));
 /// Applies this overlay with the configuration lines below the step and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string} with these settings")]
 async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step: &gherkin::Step, variant: String) -> Step {
-    world.apply_with(&variant, step).await?;
-    world.runs_with_settings(step).await
+    apply_with(world, &variant, step).await?;
+    runs_with_settings(world, step).await
 }
 
 /// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as high.
@@ -191,7 +192,7 @@ async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -
         let numbers: Vec<u64> = save.split_whitespace().map_while(|number| number.parse().ok()).collect();
         numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes)
     };
-    world.each_master_has("save", fires).await
+    each_master_has(world, "save", fires).await
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use crate::{
     base::wait::{Poll, poll},
     manifest::{Place, roles},
-    scenario::steps::{Failure, Step, World, stage::names, words::Addressee, world::runtime::Instance},
+    scenario::steps::{Failure, Step, World, stage::names, survival::deploy, words::Addressee, world::runtime::Instance},
     survival::{
         run::Run,
         traffic::Endpoint,
@@ -133,7 +133,7 @@ async fn run_of(world: &mut World, is_meant: impl Fn(&roles::Server) -> bool) ->
         return Ok(Rc::clone(known));
     }
     let Some(redis) = roles.redis.iter().find(|redis| is_meant(&redis.server)) else { return Ok(run) };
-    let mut plan = world.plan()?;
+    let mut plan = deploy::plan(world)?;
     plan.redis = redis.clone();
     let (target, client, limit) = (world.stage.target().await?, world.client().await?, world.stage.start_limit()?);
     let other = Rc::new(Box::pin(Run::start(plan, target, client, Some(limit))).await?);

@@ -30,7 +30,7 @@ use crate::{
             Failure, Step, World,
             application::workloads,
             client_pods::client_in,
-            own::RustStep,
+            own::{RustStep, command},
             stage::{
                 jobs, names,
                 services::{services, targets},
@@ -148,7 +148,7 @@ async fn a_command_is_run_here(world: &mut World, step: &gherkin::Step, command:
     world.stage.trust().admit_script(&step.value).map_err(Failure::skipped)?;
     let script = unescaped(&command);
     let origin = Origin { title: format!("`{script}`"), place: None, kind: Kind::Script(script.clone()) };
-    let call = Call::Local(Box::new(Box::pin(world.local_command(&script)).await?));
+    let call = Call::Local(Box::new(Box::pin(command::local_command(world, &script)).await?));
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), Vec::new()), repetition).await
 }
 

@@ -14,7 +14,8 @@ use crate::{
     scenario::steps::{
         Failure, Step, World,
         application::workloads,
-        own::LocalCommand,
+        data,
+        own::{LocalCommand, ports},
         stage::{jobs::Job, live::container_in, names},
         words::{Addressee, NO_SUCH_KEY, Reading, Repetition},
     },
@@ -95,7 +96,7 @@ impl Request {
             Action::Shell { script, to } => Box::pin(shell_legs(world, script, to, patience)).await?,
         };
         if legs.iter().any(|leg| matches!(leg.call, Call::Local(_))) {
-            Box::pin(world.point_ports_again()).await?;
+            Box::pin(ports::point_ports_again(world)).await?;
         }
         if patience < Duration::from_secs(5) {
             legs.iter_mut().for_each(Leg::hurry);
@@ -110,8 +111,8 @@ impl Request {
         if answers.iter().all(|answer| answer.status.is_success()) {
             for leg in &legs {
                 match &leg.call {
-                    Call::Redis(call) if call.command.is("FLUSHALL") => world.flushed(None),
-                    Call::Redis(call) if call.command.is("FLUSHDB") => world.flushed(Some(call.receiver.endpoint.db)),
+                    Call::Redis(call) if call.command.is("FLUSHALL") => data::flushed(world, None),
+                    Call::Redis(call) if call.command.is("FLUSHDB") => data::flushed(world, Some(call.receiver.endpoint.db)),
                     _ => {}
                 }
             }

@@ -8,7 +8,8 @@ use crate::{
     scenario::{
         runbook::{Block, Document, KubectlCall, MarkdownError, Runbook},
         steps::{
-            Failure, Step, World,
+            Failure, Step, World, data, faults,
+            redis::await_info,
             stage::{Stage, obstacles::missing_image},
             survival::unless_stalled,
         },
@@ -55,7 +56,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
     let keys = tempfile::tempdir().map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
     let certificates = keys.path().join("redis-tls").display().to_string();
     let environment = [("BACKUP", backup.as_str()), ("CERTIFICATES", &certificates)];
-    world.run_block(&format!("the runbook's {id}"), &block, &runbook_root(&path), &environment).await
+    run_block(world, &format!("the runbook's {id}"), &block, &runbook_root(&path), &environment).await
 }
 
 declare!(the_runbook_is_carried_out_in_a_copy: MayAddPods, MayAddObjects, RunsRunbook);
@@ -70,7 +71,7 @@ declare!(the_document_s_commands_are_carried_out: MayAddPods, MayAddObjects, Run
 /// Runs the shell commands below the step. In them, `kubectl` and `docker` act on this scenario, and `$REPOSITORY_ROOT` is set.
 #[when("the document's commands are run")]
 async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
-    let (block, line) = (world.quoted_block(step)?, step.position.line);
+    let (block, line) = (quoted_block(world, step)?, step.position.line);
     let password = match &world.engine.run {
         Some(run) => run.deployment.endpoint(&run.master())?.password.map(|password| password.expose().to_owned()),
         None => world.stage.redis()?.role.password.and_then(|password| password.value),
@@ -78,7 +79,7 @@ async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherk
     let password = password.as_deref().unwrap_or_default();
     world.stage.evidence().secret(password);
     let folder = world.stage.evidence().folder().to_owned();
-    world.run_block(&format!("the document's command of line {line}"), &block, &folder, &[("REDIS_PASSWORD", password)]).await
+    run_block(world, &format!("the document's command of line {line}"), &block, &folder, &[("REDIS_PASSWORD", password)]).await
 }
 
 impl Stage {
@@ -103,90 +104,86 @@ impl Stage {
     }
 }
 
-impl World {
-    /// The commands below a step.
-    fn quoted_block(&self, step: &gherkin::Step) -> Step<Block> {
-        let text = step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
-        self.stage.trust().admit_script(&text).map_err(Failure::skipped)?;
-        let line = u64::try_from(step.position.line).unwrap_or_default();
-        let place = Place { line: line + 1, column: 0, ..self.stage.case.scenario.place.clone() };
-        Ok(Block { place, heading: String::new(), id: None, text, edits: Vec::new() })
-    }
+/// The commands below a step.
+fn quoted_block(world: &World, step: &gherkin::Step) -> Step<Block> {
+    let text = step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
+    world.stage.trust().admit_script(&text).map_err(Failure::skipped)?;
+    let line = u64::try_from(step.position.line).unwrap_or_default();
+    let place = Place { line: line + 1, column: 0, ..world.stage.case.scenario.place.clone() };
+    Ok(Block { place, heading: String::new(), id: None, text, edits: Vec::new() })
+}
 
-    /// Waits, before the first fault, until the master is done with the snapshot for its replicas. It notices the end of that later than
-    /// they do, and refuses `BGSAVE` meanwhile.
-    async fn first_sync_is_over(&mut self) -> Step {
-        let run = self.steady_run().await?;
-        if run.has_faults() || run.view().replicas().next().is_none() {
-            return Ok(());
-        }
-        self.await_info(self.stage.default_timeout(), "the snapshot for the replicas", "rdb_bgsave_in_progress", |saves| saves == 0).await
+/// Waits, before the first fault, until the master is done with the snapshot for its replicas. It notices the end of that later than
+/// they do, and refuses `BGSAVE` meanwhile.
+async fn first_sync_is_over(world: &mut World) -> Step {
+    let run = world.steady_run().await?;
+    if run.has_faults() || run.view().replicas().next().is_none() {
+        return Ok(());
     }
+    await_info(world, world.stage.default_timeout(), "the snapshot for the replicas", "rdb_bgsave_in_progress", |saves| saves == 0).await
+}
 
-    /// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
-    pub(super) async fn run_block(&mut self, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
-        if self.engine.run.is_some() {
-            let has = |wanted: &[&str]| block.text.split_whitespace().any(|word| wanted.iter().any(|one| word.eq_ignore_ascii_case(one)));
-            self.grounds.block_flushes |= has(&["flushall", "flushdb"]);
-            // These commands may delete data on purpose.
-            let names_claims = has(&["-k", "-f", "--kustomize", "--filename", "ns", "namespace"])
-                || ["pvc", "persistentvolume"].iter().any(|kind| block.text.contains(kind));
-            self.grounds.allows_loss |= has(&["flushall", "flushdb", "del", "unlink", "rm", "mv"]) || has(&["delete"]) && names_claims;
-            self.first_sync_is_over().await?;
-            let begin = async |run: &Run| {
-                run.begin_fault(&[run.master()], "");
-                run.update_fault(|fault| what.clone_into(&mut fault.what));
-                Ok(())
-            };
-            self.inject_with(None, begin).await?;
-        } else if self.stage.applied().is_ok() {
-            self.a_fault_begins(what);
-        }
-        let target = self.stage.target_of_runbooks().await?;
-        let block = &with_target_hosts(block, target.as_ref());
-        let runbook =
-            Runbook::within(std::env::temp_dir(), self.stage.scope_of_runbooks()).map_err(|error| Failure::broken(error.to_string()))?;
-        let root = ("REPOSITORY_ROOT".to_owned(), self.stage.case.subject.config.root().display().to_string());
-        let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).chain([root]).collect();
-        let output =
-            runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string()))?;
-        self.stage.evidence().file(&format!("{}.txt", what.replace([' ', '\''], "-")), format!("{}\n{}", block.text, output.transcript()));
-        let line = output
-            .failed_line
-            .map_or_else(|| block.place.clone(), |line| crate::manifest::Place { line, column: 0, ..block.place.clone() });
-        let line = self.stage.original_place(line);
-        if let Some(trouble) = output.trouble() {
-            return Err(Failure::broken(format!("{what} could not be tested: {trouble}")).standing_at([line]));
-        }
-        for call in output.calls.iter().filter(|call| call.code != Some(0)) {
-            self.stage.starts_what_is_named(&call.argv)?;
-        }
-        output.calls.iter().for_each(|call| self.stage.also_applied(&call.applied));
-        if let Some(run) = &self.engine.run {
-            output.calls.iter().for_each(|call| record_stops(run, call));
-        }
-        if output.succeeded() {
-            let applied = output.calls.iter().filter_map(|call| applied_from(&call.argv)).map(|path| directory.join(path));
-            for folder in applied.filter(|path| path.is_dir()) {
-                self.stage.runs_from(&folder).await?;
-            }
-            // What follows is due from now on.
-            self.fault.began = self.stage.applied().is_ok().then(Instant::now);
-            return Ok(());
-        }
-        if let (Some(call), Ok(redis), Ok(applied)) = (output.calls.last(), self.stage.redis(), self.stage.applied())
-            && let Some(without) = left_out_of(&call.argv, applied, &redis.workload)
-        {
-            return Err(missing_image(without, &without.container));
-        }
-        let failed = Failure::violated(format!("{what} fails at {line} ({}): {}", output.ended, output.stderr.trim())).standing_at([line]);
-        let Some(run) = self.engine.run.clone() else { return Err(failed) };
-        if output.calls.last().is_some_and(|call| misses_a_file_after_a_restart(&run, call)) {
-            return Err(failed.undecided_if(Some("here a restart keeps only the volumes of a container; put the file on one".into())));
-        }
-        run.poll().await?;
-        Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
+/// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
+pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
+    if world.engine.run.is_some() {
+        let has = |wanted: &[&str]| block.text.split_whitespace().any(|word| wanted.iter().any(|one| word.eq_ignore_ascii_case(one)));
+        world.grounds.block_flushes |= has(&["flushall", "flushdb"]);
+        // These commands may delete data on purpose.
+        let names_claims = has(&["-k", "-f", "--kustomize", "--filename", "ns", "namespace"])
+            || ["pvc", "persistentvolume"].iter().any(|kind| block.text.contains(kind));
+        world.grounds.allows_loss |= has(&["flushall", "flushdb", "del", "unlink", "rm", "mv"]) || has(&["delete"]) && names_claims;
+        first_sync_is_over(world).await?;
+        let begin = async |run: &Run| {
+            run.begin_fault(&[run.master()], "");
+            run.update_fault(|fault| what.clone_into(&mut fault.what));
+            Ok(())
+        };
+        world.inject_with(None, begin).await?;
+    } else if world.stage.applied().is_ok() {
+        faults::a_fault_begins(world, what);
     }
+    let target = world.stage.target_of_runbooks().await?;
+    let block = &with_target_hosts(block, target.as_ref());
+    let runbook =
+        Runbook::within(std::env::temp_dir(), world.stage.scope_of_runbooks()).map_err(|error| Failure::broken(error.to_string()))?;
+    let root = ("REPOSITORY_ROOT".to_owned(), world.stage.case.subject.config.root().display().to_string());
+    let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).chain([root]).collect();
+    let output = runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string()))?;
+    world.stage.evidence().file(&format!("{}.txt", what.replace([' ', '\''], "-")), format!("{}\n{}", block.text, output.transcript()));
+    let line =
+        output.failed_line.map_or_else(|| block.place.clone(), |line| crate::manifest::Place { line, column: 0, ..block.place.clone() });
+    let line = world.stage.original_place(line);
+    if let Some(trouble) = output.trouble() {
+        return Err(Failure::broken(format!("{what} could not be tested: {trouble}")).standing_at([line]));
+    }
+    for call in output.calls.iter().filter(|call| call.code != Some(0)) {
+        world.stage.starts_what_is_named(&call.argv)?;
+    }
+    output.calls.iter().for_each(|call| world.stage.also_applied(&call.applied));
+    if let Some(run) = &world.engine.run {
+        output.calls.iter().for_each(|call| record_stops(run, call));
+    }
+    if output.succeeded() {
+        let applied = output.calls.iter().filter_map(|call| applied_from(&call.argv)).map(|path| directory.join(path));
+        for folder in applied.filter(|path| path.is_dir()) {
+            world.stage.runs_from(&folder).await?;
+        }
+        // What follows is due from now on.
+        world.fault.began = world.stage.applied().is_ok().then(Instant::now);
+        return Ok(());
+    }
+    if let (Some(call), Ok(redis), Ok(applied)) = (output.calls.last(), world.stage.redis(), world.stage.applied())
+        && let Some(without) = left_out_of(&call.argv, applied, &redis.workload)
+    {
+        return Err(missing_image(without, &without.container));
+    }
+    let failed = Failure::violated(format!("{what} fails at {line} ({}): {}", output.ended, output.stderr.trim())).standing_at([line]);
+    let Some(run) = world.engine.run.clone() else { return Err(failed) };
+    if output.calls.last().is_some_and(|call| misses_a_file_after_a_restart(&run, call)) {
+        return Err(failed.undecided_if(Some("here a restart keeps only the volumes of a container; put the file on one".into())));
+    }
+    run.poll().await?;
+    Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
 }
 
 fn record_stops(run: &Run, call: &KubectlCall) {
@@ -252,7 +249,7 @@ async fn everything_is_deleted(world: &mut World) -> Step {
         let deleted = world.command(&master.endpoint, &["FLUSHALL"]).await;
         deleted.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))?;
     }
-    world.flushed(None);
+    data::flushed(world, None);
     Ok(())
 }
 

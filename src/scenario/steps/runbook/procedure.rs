@@ -4,7 +4,13 @@ use crate::{
     base::wait::{Look, Until},
     manifest::roles::Server,
     plan::spec::{Property, declare},
-    scenario::steps::{Failure, Premise, Step, World, manifests::pods::lone_pod, world::runtime::Instance},
+    scenario::steps::{
+        Failure, Premise, Step, World,
+        manifests::pods::lone_pod,
+        redis::sentinels,
+        runbook::{quoted_block, run_block},
+        world::runtime::Instance,
+    },
     survival::{
         observation::{WriteOutcome, Writes},
         run::Run,
@@ -27,7 +33,7 @@ declare!(the_procedure_is_carried_out: MayAddPods, MayAddObjects, RunsDocString)
 /// Runs the commands below with variables for the names in these manifests, such as `$NAMESPACE` and `$REDIS_POD`.
 #[when("the document's procedure is run")]
 async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
-    let mut block = world.quoted_block(step)?;
+    let mut block = quoted_block(world, step)?;
     let (redis, run) = (world.stage.redis()?, world.steady_run().await?);
     run.poll().await?;
     let master = Instance::of(&run, &run.master())?;
@@ -45,7 +51,7 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
     let cli = |server: &Server, port, variable: &str| format!("redis-cli {} ${{{variable}:+-a \"${variable}\"}}", cli_flags(server, port));
     block.text = block.text.replace("$REDIS_CLI", &cli(&redis.role.server, master.endpoint.port, "REDIS_PASSWORD"));
     if block.text.contains("$SENTINEL_") {
-        variables.push(("SENTINEL_MASTER", world.monitor().await?.name));
+        variables.push(("SENTINEL_MASTER", sentinels::monitor(world).await?.name));
         let (roles, sentinels) = (world.stage.roles()?, world.every_sentinel().await?);
         let (member, sentinel) = sentinels.first().zip(roles.sentinels.first()).ok_or_else(|| Failure::broken("no Sentinel runs"))?;
         variables.push(("SENTINEL_POD", member.name.clone()));
@@ -56,7 +62,7 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
     world.stage.note("the procedure is the document's, with the pod names and password of these manifests");
     let variables: Vec<(&str, &str)> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let folder = world.stage.evidence().folder().to_owned();
-    world.run_block(&format!("the document's procedure of line {}", step.position.line), &block, &folder, &variables).await
+    run_block(world, &format!("the document's procedure of line {}", step.position.line), &block, &folder, &variables).await
 }
 
 /// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged writes there.

@@ -4,7 +4,7 @@ use crate::{
     manifest::Index,
     rules,
     rules::Facts,
-    scenario::steps::{Failure, Step, World, words},
+    scenario::steps::{Failure, Step, World, survival::recovered_run, words},
     survival::{Severity, observation::Reach},
 };
 use cucumber::{given, then};
@@ -19,7 +19,7 @@ async fn redis_is_used_as(world: &mut World, kind: words::Use) -> Step {
 /// Connects as each application of the manifests is configured to: with its address, its login and its labels.
 #[then("every application reaches Redis")]
 async fn every_application_reaches_redis(world: &mut World) -> Step {
-    let run = world.recovered_run().await?;
+    let run = recovered_run(world).await?;
     if run.has_faults() {
         let settling = run.await_masters(None).await?;
         world.is_settled(&run, "Redis has no master", settling).await?;

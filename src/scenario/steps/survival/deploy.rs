@@ -27,157 +27,154 @@ const MAX_PODS: u64 = 30;
 /// A refused login shows within this time, also if the pods are ready.
 const HEAD_START: Duration = Duration::from_secs(10);
 
-impl World {
-    pub(super) async fn deploy_needed(&mut self) -> Step {
-        let (known, mut lead) = self.first_start().await;
-        self.stage.take_needed().await?;
-        let Some(objects) = self.objects_to_apply().await? else { return Ok(()) };
-        if self.stage.case.injected().any(Event::changes_manifests) {
-            return self.deploy_old().await;
-        }
-        if let (FirstStart::Failed(row, message, places), Some(event)) = (known, self.stage.case.tagged_event()) {
-            self.stage.note(format!("it did not start for the event {}, whose folder has the evidence", row.event));
-            self.engine.result = Some(Survival { event, compose: self.empty_result(event, row.fate).compose, ..*row });
-            return Err(Failure::violated(message).standing_at(places));
-        }
-        let (target, redis) = (self.stage.target().await?, self.stage.redis()?);
-        let deployed = {
-            let mut deployed = pin!(self.deploy(objects));
-            let wanted = redis.role.server.replicas.unwrap_or(1);
-            tokio::select! {
-                deployed = &mut deployed => deployed,
-                // A start that gets this far and takes longer is not awaited twice.
-                Ok(()) = pods_are_ready(target.as_ref(), &redis.workload, wanted), if lead.is_some() => {
-                    lead.take().into_iter().for_each(|mut lead| *lead = FirstStart::Done);
-                    deployed.await
-                }
-            }
-        };
-        if let Some(mut lead) = lead {
-            // Each of these changes the result after this step.
-            let is_final = self.stage.doubt.is_none() && self.stage.refused.is_empty() && self.stage.limit_hit().await.is_none();
-            *lead = match (&deployed, &self.engine.result) {
-                (Err(failure), Some(row)) if failure.is_violation() && is_final => {
-                    FirstStart::Failed(Box::new(row.clone()), failure.to_string(), failure.places().to_vec())
-                }
-                _ => FirstStart::Done,
-            };
-        }
-        deployed
+pub(super) async fn deploy_needed(world: &mut World) -> Step {
+    let (known, mut lead) = first_start(world).await;
+    world.stage.take_needed().await?;
+    let Some(objects) = objects_to_apply(world).await? else { return Ok(()) };
+    if world.stage.case.injected().any(Event::changes_manifests) {
+        return world.deploy_old().await;
     }
-
-    /// Lets the first event of a Redis start alone. Returns how that went, and the lock if this event is the first.
-    async fn first_start(&self) -> (FirstStart, Option<OwnedMutexGuard<FirstStart>>) {
-        let case = &self.stage.case;
-        // The other events deploy other manifests, or on other volumes.
-        if case.mutant.is_some()
-            || case.runs_applications()
-            || case.tagged_event().is_none_or(|event| event.changes_manifests() || event.is_on_request())
-        {
-            return (FirstStart::Done, None);
-        }
-        let mut turn = pin!(case.subject.first_start(case.redis, case.repetition).lock_owned());
-        // The first event has a limit of its own.
-        let state = loop {
-            if let Some(state) = wait::at_most(self.stage.default_timeout(), "the deployment of the first event", &mut turn).await {
-                break state;
-            }
-        };
-        (state.clone(), matches!(*state, FirstStart::Open).then_some(state))
+    if let (FirstStart::Failed(row, message, places), Some(event)) = (known, world.stage.case.tagged_event()) {
+        world.stage.note(format!("it did not start for the event {}, whose folder has the evidence", row.event));
+        world.engine.result = Some(Survival { event, compose: world.empty_result(event, row.fate).compose, ..*row });
+        return Err(Failure::violated(message).standing_at(places));
     }
-
-    /// The objects of the stage's set that are applied; `None` if the scenario's event cannot happen.
-    pub(super) async fn objects_to_apply(&mut self) -> Step<Option<Vec<Object>>> {
-        let set = self.stage.set()?;
-        let (written, _) = self.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
-        let roles = self.stage.roles()?;
-        if roles.redis.is_empty() {
-            return Err(Failure::skipped(without_redis(&written)));
-        }
-        let redis = self.stage.redis()?;
-        let server = &redis.role.server;
-        // An empty stand-in for a config file would decide what Redis keeps.
-        let as_written = Roles::of(&written);
-        for (peer, _) in peers(&roles, &redis.role).into_iter().filter(|(peer, is_sentinel)| *is_sentinel || peer.id == server.id) {
-            let same = as_written.servers().filter(|known| (&known.id.workload, &known.id.name) == (&peer.id.workload, &peer.id.name));
-            if let Some((file, place)) = same.flat_map(|known| &known.config.missing).find(|file| !peer.config.missing.contains(file)) {
-                return Err(Failure::skipped(format!(
-                    "{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"
-                )));
+    let (target, redis) = (world.stage.target().await?, world.stage.redis()?);
+    let deployed = {
+        let mut deployed = pin!(deploy(world, objects));
+        let wanted = redis.role.server.replicas.unwrap_or(1);
+        tokio::select! {
+            deployed = &mut deployed => deployed,
+            // A start that gets this far and takes longer is not awaited twice.
+            Ok(()) = pods_are_ready(target.as_ref(), &redis.workload, wanted), if lead.is_some() => {
+                lead.take().into_iter().for_each(|mut lead| *lead = FirstStart::Done);
+                deployed.await
             }
         }
-        let workloads = peers(&roles, &redis.role).into_iter().filter_map(|(peer, _)| set.get(&peer.id.workload));
-        if let Some((place, reason)) = workloads.into_iter().find_map(Object::obstacle) {
+    };
+    if let Some(mut lead) = lead {
+        // Each of these changes the result after this step.
+        let is_final = world.stage.doubt.is_none() && world.stage.refused.is_empty() && world.stage.limit_hit().await.is_none();
+        *lead = match (&deployed, &world.engine.result) {
+            (Err(failure), Some(row)) if failure.is_violation() && is_final => {
+                FirstStart::Failed(Box::new(row.clone()), failure.to_string(), failure.places().to_vec())
+            }
+            _ => FirstStart::Done,
+        };
+    }
+    deployed
+}
+
+/// Lets the first event of a Redis start alone. Returns how that went, and the lock if this event is the first.
+async fn first_start(world: &World) -> (FirstStart, Option<OwnedMutexGuard<FirstStart>>) {
+    let case = &world.stage.case;
+    // The other events deploy other manifests, or on other volumes.
+    if case.mutant.is_some()
+        || case.runs_applications()
+        || case.tagged_event().is_none_or(|event| event.changes_manifests() || event.is_on_request())
+    {
+        return (FirstStart::Done, None);
+    }
+    let mut turn = pin!(case.subject.first_start(case.redis, case.repetition).lock_owned());
+    // The first event has a limit of its own.
+    let state = loop {
+        if let Some(state) = wait::at_most(world.stage.default_timeout(), "the deployment of the first event", &mut turn).await {
+            break state;
+        }
+    };
+    (state.clone(), matches!(*state, FirstStart::Open).then_some(state))
+}
+
+/// The objects of the stage's set that are applied; `None` if the scenario's event cannot happen.
+pub(super) async fn objects_to_apply(world: &mut World) -> Step<Option<Vec<Object>>> {
+    let set = world.stage.set()?;
+    let (written, _) = world.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
+    let roles = world.stage.roles()?;
+    if roles.redis.is_empty() {
+        return Err(Failure::skipped(without_redis(&written)));
+    }
+    let redis = world.stage.redis()?;
+    let server = &redis.role.server;
+    // An empty stand-in for a config file would decide what Redis keeps.
+    let as_written = Roles::of(&written);
+    for (peer, _) in peers(&roles, &redis.role).into_iter().filter(|(peer, is_sentinel)| *is_sentinel || peer.id == server.id) {
+        let same = as_written.servers().filter(|known| (&known.id.workload, &known.id.name) == (&peer.id.workload, &peer.id.name));
+        if let Some((file, place)) = same.flat_map(|known| &known.config.missing).find(|file| !peer.config.missing.contains(file)) {
+            return Err(Failure::skipped(format!(
+                "{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"
+            )));
+        }
+    }
+    let workloads = peers(&roles, &redis.role).into_iter().filter_map(|(peer, _)| set.get(&peer.id.workload));
+    if let Some((place, reason)) = workloads.into_iter().find_map(Object::obstacle) {
+        return Err(Failure::skipped(reason).standing_at([place]));
+    }
+    if server.replicas == Some(0) {
+        let place = world.stage.redis_object()?.place_of("/spec/replicas");
+        return Err(Failure::skipped(format!("{} asks for no pod ({place})", redis.workload)));
+    }
+    world.engine.impossible = world.stage.case.tagged_event().and_then(|event| unmet_need(&roles, &redis.role, event));
+    let applications = world.stage.applications()?;
+    if world.stage.case.tagged_event().is_some_and(|event| event.spec().needs == Needs::Restore) && !applications.restores(&redis.role) {
+        world.engine.impossible = Some("no init container or Job restores a backup".into());
+    }
+    if world.engine.impossible.is_some() {
+        return Ok(None);
+    }
+    let is_spread = roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
+    let mut objects = if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() };
+    if world.stage.case.tagged_event().is_some() || world.stage.case.runs_applications() {
+        applications.remove_from(&mut objects);
+    }
+    if world.stage.case.runs_applications() {
+        // What only applications need starts with them.
+        objects.retain(|object| Workload::of(object).is_none() || written.get(&object.key()).is_some());
+    }
+    applications.add_surroundings(&redis.role, &mut objects);
+    for object in &mut objects {
+        let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) else { continue };
+        let (key, place) = (object.key(), object.place_of("/spec/replicas"));
+        if peers(&roles, &redis.role).iter().any(|(peer, _)| peer.id.workload == key) {
+            let reason = format!("{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a smaller copy by --with FILE");
             return Err(Failure::skipped(reason).standing_at([place]));
         }
-        if server.replicas == Some(0) {
-            let place = self.stage.redis_object()?.place_of("/spec/replicas");
-            return Err(Failure::skipped(format!("{} asks for no pod ({place})", redis.workload)));
-        }
-        self.engine.impossible = self.stage.case.tagged_event().and_then(|event| unmet_need(&roles, &redis.role, event));
-        let applications = self.stage.applications()?;
-        if self.stage.case.tagged_event().is_some_and(|event| event.spec().needs == Needs::Restore) && !applications.restores(&redis.role) {
-            self.engine.impossible = Some("no init container or Job restores a backup".into());
-        }
-        if self.engine.impossible.is_some() {
-            return Ok(None);
-        }
-        let is_spread = roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
-        let mut objects = if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() };
-        if self.stage.case.tagged_event().is_some() || self.stage.case.runs_applications() {
-            applications.remove_from(&mut objects);
-        }
-        if self.stage.case.runs_applications() {
-            // What only applications need starts with them.
-            objects.retain(|object| Workload::of(object).is_none() || written.get(&object.key()).is_some());
-        }
-        applications.add_surroundings(&redis.role, &mut objects);
-        for object in &mut objects {
-            let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) else { continue };
-            let (key, place) = (object.key(), object.place_of("/spec/replicas"));
-            if peers(&roles, &redis.role).iter().any(|(peer, _)| peer.id.workload == key) {
-                let reason =
-                    format!("{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a smaller copy by --with FILE");
-                return Err(Failure::skipped(reason).standing_at([place]));
-            }
-            self.stage.case.subject.remark(format!("{key} ran with 1 of its {pods} pods ({place})"));
-            object.json["spec"]["replicas"] = 1.into();
-        }
-        Ok(Some(objects))
+        world.stage.case.subject.remark(format!("{key} ran with 1 of its {pods} pods ({place})"));
+        object.json["spec"]["replicas"] = 1.into();
     }
+    Ok(Some(objects))
+}
 
-    pub(super) async fn deploy(&mut self, objects: Vec<Object>) -> Step {
-        let redis = self.stage.redis()?;
-        let target = self.stage.target().await?;
-        if !self.stage.case.subject.config.real_time {
-            target.skip_waits(Skip::ALL);
-        }
-        self.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
-        self.engine.objects = objects;
-        let started = self.run().await.map(drop);
-        // Any later step of a feature may measure time.
-        if self.stage.case.tagged_event().is_none() {
-            target.skip_waits(Skip::default());
-        }
-        started
+pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> Step {
+    let redis = world.stage.redis()?;
+    let target = world.stage.target().await?;
+    if !world.stage.case.subject.config.real_time {
+        target.skip_waits(Skip::ALL);
     }
+    world.stage.apply_what_is_accepted(&objects, &redis.workload).await?;
+    world.engine.objects = objects;
+    let started = world.run().await.map(drop);
+    // Any later step of a feature may measure time.
+    if world.stage.case.tagged_event().is_none() {
+        target.skip_waits(Skip::default());
+    }
+    started
+}
 
-    pub(in crate::scenario::steps) fn plan(&self) -> Step<Plan> {
-        let redis = self.stage.redis()?.role;
-        Ok(Plan {
-            usage: Arc::new(self.stage.usage(self.stage.applications()?.as_ref(), &redis)),
-            set: self.stage.set()?,
-            objects: self.engine.objects.clone(),
-            roles: self.stage.roles()?,
-            redis,
-            // A runbook applies its objects itself.
-            applied: self.stage.applied().cloned().unwrap_or_default(),
-            config: self.stage.case.subject.config.clone(),
-            redactor: self.stage.evidence().redactor().clone(),
-            path: self.stage.case.subject.system.manifests.clone(),
-            start_timeout: self.stage.default_timeout(),
-        })
-    }
+pub(in crate::scenario::steps) fn plan(world: &World) -> Step<Plan> {
+    let redis = world.stage.redis()?.role;
+    Ok(Plan {
+        usage: Arc::new(world.stage.usage(world.stage.applications()?.as_ref(), &redis)),
+        set: world.stage.set()?,
+        objects: world.engine.objects.clone(),
+        roles: world.stage.roles()?,
+        redis,
+        // A runbook applies its objects itself.
+        applied: world.stage.applied().cloned().unwrap_or_default(),
+        config: world.stage.case.subject.config.clone(),
+        redactor: world.stage.evidence().redactor().clone(),
+        path: world.stage.case.subject.system.manifests.clone(),
+        start_timeout: world.stage.default_timeout(),
+    })
 }
 
 /// Returns once the head start is over and the workload has so many ready pods, which may be never.

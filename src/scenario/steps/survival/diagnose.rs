@@ -5,7 +5,7 @@ use crate::{
     manifest::Index,
     rules,
     rules::{Diagnosis, Facts},
-    scenario::steps::{Circumstance, Failure, Step, World},
+    scenario::steps::{Circumstance, Failure, Step, World, survival::judge},
     survival::{
         Severity,
         check::{STALLED, check},
@@ -30,71 +30,11 @@ fn lost_earlier_writes(observation: &Observation, shard: usize) -> bool {
 }
 
 impl World {
-    /// The failure for a wait that ended with problems.
-    pub(in crate::scenario::steps) async fn unhealthy(&mut self, run: &Run, what: &str, settling: Settling) -> Failure {
-        let seen: Vec<&str> = settling.problems.iter().map(|problem| problem.text.as_str()).collect();
-        let failure = Failure::violated(format!("{what}: {}", seen.join("; ")));
-        let symptoms = run.record_problems(settling);
-        self.with_findings(run, failure, symptoms).await
-    }
-
-    /// The failure for writes that were read back and are missing.
-    pub(in crate::scenario::steps) async fn lost(&mut self, run: &Run, seen: String) -> Failure {
-        let mut symptoms = check(&run.observation.borrow()).symptoms;
-        symptoms.retain(|symptom| matches!(symptom.kind, SymptomKind::Lost { .. } | SymptomKind::LostInFlight { .. }));
-        for symptom in &mut symptoms {
-            if let SymptomKind::LostInFlight { shard, two_masters: true } = symptom.kind
-                && lost_earlier_writes(&run.observation.borrow(), shard)
-            {
-                symptom.kind = SymptomKind::Lost { shard };
-            }
-        }
-        let failure = self.with_findings(run, Failure::violated(seen), symptoms).await;
-        self.stage.blame_persistence(failure)
-    }
-
-    /// The failure for a master that no replica replaced.
-    pub(in crate::scenario::steps) async fn not_promoted(&mut self, run: &Run, failure: Failure) -> Failure {
-        self.with_findings(run, failure, run.record_failed_election().into_iter().collect()).await
-    }
-
-    /// The failure for Sentinels that count other members than there are.
-    pub(in crate::scenario::steps) async fn miscounted(&mut self, run: &Run, failure: Failure) -> Failure {
-        let mut symptoms = run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
-        symptoms.push(Symptom { kind: SymptomKind::Miscounts, severity: Severity::Error, text: failure.to_string() });
-        self.with_findings(run, failure, symptoms).await
-    }
-
     pub(super) async fn with_findings(&mut self, run: &Run, failure: Failure, symptoms: Vec<Symptom>) -> Failure {
         if !failure.is_violation() {
             return failure;
         }
-        Box::pin(self.try_findings(run, failure, symptoms)).await.unwrap_or_else(|failure| failure)
-    }
-
-    /// Fails if the evidence shows that the run or a stand-in is at fault, and not the manifests.
-    async fn try_findings(&mut self, run: &Run, failure: Failure, mut symptoms: Vec<Symptom>) -> Step<Failure> {
-        run.collect_evidence().await?;
-        let crash = self.explain_crashes(run).await?;
-        let observation = run.observation.borrow().clone();
-        self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
-        let is_unhealthy = symptoms.iter().any(|symptom| matches!(symptom.kind, SymptomKind::Unhealthy(_) | SymptomKind::NotRecovered(_)));
-        if is_unhealthy {
-            needs_all_tools(&observation, &run.plan)?;
-        }
-        let failure = match crash.filter(|_| is_unhealthy) {
-            Some(crash) => crash,
-            None if symptoms.iter().any(|symptom| symptom.kind.depends_on_time()) => unless_stalled(run, failure),
-            None => failure,
-        };
-        // The guarantee forbids what the manifests may allow.
-        symptoms.iter_mut().for_each(|symptom| symptom.severity = Severity::Error);
-        let mut findings = self.diagnose(&run.plan, &observation, &symptoms).await.findings;
-        if let Some(doubt) = findings.iter().max_by_key(|finding| finding.severity).filter(|worst| worst.severity == Severity::Untested) {
-            return Err(Failure::skipped(&doubt.text));
-        }
-        findings.retain(|finding| finding.severity == Severity::Error && !rules::is_unexplained(finding));
-        Ok(failure.with_findings(findings))
+        Box::pin(try_findings(self, run, failure, symptoms)).await.unwrap_or_else(|failure| failure)
     }
 
     /// What the rules make of the symptoms. Findings about a chart point at its values.
@@ -108,4 +48,64 @@ impl World {
         }
         diagnosis
     }
+}
+
+/// The failure for a wait that ended with problems.
+pub(in crate::scenario::steps) async fn unhealthy(world: &mut World, run: &Run, what: &str, settling: Settling) -> Failure {
+    let seen: Vec<&str> = settling.problems.iter().map(|problem| problem.text.as_str()).collect();
+    let failure = Failure::violated(format!("{what}: {}", seen.join("; ")));
+    let symptoms = run.record_problems(settling);
+    world.with_findings(run, failure, symptoms).await
+}
+
+/// The failure for writes that were read back and are missing.
+pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen: String) -> Failure {
+    let mut symptoms = check(&run.observation.borrow()).symptoms;
+    symptoms.retain(|symptom| matches!(symptom.kind, SymptomKind::Lost { .. } | SymptomKind::LostInFlight { .. }));
+    for symptom in &mut symptoms {
+        if let SymptomKind::LostInFlight { shard, two_masters: true } = symptom.kind
+            && lost_earlier_writes(&run.observation.borrow(), shard)
+        {
+            symptom.kind = SymptomKind::Lost { shard };
+        }
+    }
+    let failure = world.with_findings(run, Failure::violated(seen), symptoms).await;
+    world.stage.blame_persistence(failure)
+}
+
+/// The failure for a master that no replica replaced.
+pub(in crate::scenario::steps) async fn not_promoted(world: &mut World, run: &Run, failure: Failure) -> Failure {
+    world.with_findings(run, failure, run.record_failed_election().into_iter().collect()).await
+}
+
+/// The failure for Sentinels that count other members than there are.
+pub(in crate::scenario::steps) async fn miscounted(world: &mut World, run: &Run, failure: Failure) -> Failure {
+    let mut symptoms = run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
+    symptoms.push(Symptom { kind: SymptomKind::Miscounts, severity: Severity::Error, text: failure.to_string() });
+    world.with_findings(run, failure, symptoms).await
+}
+
+/// Fails if the evidence shows that the run or a stand-in is at fault, and not the manifests.
+async fn try_findings(world: &mut World, run: &Run, failure: Failure, mut symptoms: Vec<Symptom>) -> Step<Failure> {
+    run.collect_evidence().await?;
+    let crash = judge::explain_crashes(world, run).await?;
+    let observation = run.observation.borrow().clone();
+    world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
+    let is_unhealthy = symptoms.iter().any(|symptom| matches!(symptom.kind, SymptomKind::Unhealthy(_) | SymptomKind::NotRecovered(_)));
+    if is_unhealthy {
+        needs_all_tools(&observation, &run.plan)?;
+    }
+    let failure = match crash.filter(|_| is_unhealthy) {
+        Some(crash) => crash,
+        None if symptoms.iter().any(|symptom| symptom.kind.depends_on_time()) => unless_stalled(run, failure),
+        None => failure,
+    };
+    // The guarantee forbids what the manifests may allow.
+    symptoms.iter_mut().for_each(|symptom| symptom.severity = Severity::Error);
+    let mut findings = world.diagnose(&run.plan, &observation, &symptoms).await.findings;
+    if let Some(doubt) = findings.iter().max_by_key(|finding| finding.severity).filter(|worst| worst.severity == Severity::Untested) {
+        return Err(Failure::skipped(&doubt.text));
+    }
+    findings.retain(|finding| finding.severity == Severity::Error && !rules::is_unexplained(finding));
+    Ok(failure.with_findings(findings))
 }

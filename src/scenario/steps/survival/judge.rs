@@ -5,7 +5,10 @@ use crate::{
     manifest::{Index, Workload},
     rules,
     rules::{Facts, StandIn},
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{
+        Failure, Step, World,
+        survival::{deploy, workers},
+    },
     survival::{
         Event, Fate, Severity,
         check::check,
@@ -24,169 +27,18 @@ use crate::{
 use std::collections::BTreeMap;
 
 impl World {
-    /// Adds to the observation why containers do not start, and returns the first reason. Fails if that is a stand-in and not the manifests.
-    pub(in crate::scenario::steps) async fn explain_crashes(&mut self, run: &Run) -> Step<Option<Failure>> {
-        let mut first = None;
-        for member in run.view().members {
-            let (pod, server) = (run.deployment.pod(&member), run.deployment.server(&member)?);
-            let sidecar = member.blocked_sidecar.iter().filter(|name| !server.left_out.contains(name));
-            let obstacle = [&member.container].into_iter().chain(sidecar).find_map(|name| obstacle(&pod.json, name));
-            let Some((obstacle, object)) = obstacle.zip(run.plan.set.get(&server.role.id.workload)) else { continue };
-            let failure = self.stage.not_started(object, &member.pod, &obstacle).await;
-            let Some(cause) = failure.cause().filter(|_| failure.is_violation()) else {
-                if member.answers() {
-                    continue;
-                }
-                return Err(failure);
-            };
-            let log = if cause.last_words.is_empty() { String::new() } else { format!("; its log: {}", cause.last_words.join(" / ")) };
-            let (text, place) = (format!("{}{log}", cause.text), failure.places().first().cloned());
-            run.observation.borrow_mut().crashes.push(Crash { pod: member.pod, container: member.container, text, place });
-            first.get_or_insert(failure);
-        }
-        Ok(first)
-    }
-
-    /// Heals what lasts, waits for recovery, reads back, and checks the observation.
-    async fn finish(&mut self, run: &Run) -> Step<(Observation, Checked)> {
-        if run.has_lasting_fault() {
-            self.heal().await?;
-        }
-        let compared = Box::pin(run.finish()).await?;
-        if self.stage.case.tagged_event().is_some()
-            && run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty())
-        {
-            Box::pin(run.try_connections()).await?;
-        }
-        self.stage.evidence().timeline("comparison", serde_json::to_value(&compared)?);
-        self.engine.compared = Some(compared);
-        if run.observation.borrow().after.is_some() {
-            self.explain_crashes(run).await?;
-        }
-        if let Err(error) = Box::pin(run.roll_back()).await {
-            self.stage.case.subject.remark(format!("the rollback was not tested: {error}"));
-        }
-        let (observation, plan) = (run.observation.borrow().clone(), &run.plan);
-        self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
-        let checked = check(&observation);
-        if let Some(reason) = &checked.undecided {
-            return Err(Failure::broken(reason).due_to(checked.stalled.then_some(crate::scenario::steps::Circumstance::Stall)));
-        }
-        if checked.recovered == Some(false) || !observation.before.problems.is_empty() {
-            needs_all_tools(&observation, plan)?;
-        }
-        if checked.recovered == Some(true) {
-            self.redis_is_back();
-        }
-        Ok((observation, checked))
-    }
-
-    /// All findings for the faults so far, warnings included.
-    pub(in crate::scenario::steps) async fn observed_findings(&mut self) -> Step<Vec<Finding>> {
-        let run = self.run().await?;
-        let (observation, checked) = self.finish(&run).await?;
-        Ok(self.diagnose(&run.plan, &observation, &checked.symptoms).await.findings)
-    }
-
-    /// Completes the observation and judges it. Fails with the worst findings.
-    pub(in crate::scenario::steps) async fn judge(&mut self, run: &Run) -> Step {
-        let (observation, checked) = self.finish(run).await?;
-        let rules::Diagnosis { findings, causes } = self.diagnose(&run.plan, &observation, &checked.symptoms).await;
-        let worst = findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Warning);
-        let decisive = || findings.iter().filter(|finding| finding.severity == worst);
-        let seen = checked.symptoms.iter().find(|symptom| symptom.severity == worst).map(|symptom| symptom.text.as_str());
-        let message = decisive().map(|finding| finding.text.as_str()).chain(seen).collect::<Vec<_>>().join("\n");
-        let places = decisive().filter_map(|finding| finding.place.clone());
-        let verdict = match worst {
-            Severity::Error => Err(Failure::violated(message).standing_at(places)),
-            Severity::Untested => Err(Failure::skipped(message).standing_at(places)),
-            Severity::Warning => Ok(()),
-        };
-        let Some(event) = self.stage.case.tagged_event() else {
-            let is_of_another_event = |events: &[Event]| events.iter().any(|event| Some(*event) != observation.event);
-            decisive()
-                .filter(|finding| verdict.is_ok() && !is_of_another_event(&finding.events))
-                .for_each(|finding| self.stage.note(&finding.text));
-            checked.down_ms.into_iter().for_each(|ms| self.stage.note(format!("clients could not write for {ms} ms")));
-            let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
-            return verdict.map_err(|failure| failure.with_findings(errors.cloned().collect()));
-        };
-        // A stand-in may be why it does not start.
-        let fate = if (checked.fate, worst) == (Fate::NeverStarts, Severity::Untested) { Fate::NotTried } else { checked.fate };
-        let empty = self.empty_result(event, fate);
-        self.engine.result = Some(Survival {
-            reason: (fate == Fate::NotTried).then(|| observation.skipped.clone().unwrap_or_else(|| "no master accepts writes".into())),
-            acknowledged: checked.acknowledged,
-            lost: checked.lost,
-            down_ms: checked.down_ms,
-            causes,
-            pods: checked.pods,
-            details: Details {
-                in_flight: checked.in_flight,
-                failovers: checked.failovers,
-                faults_left_out: observation.faults_left_out.clone().filter(|_| observation.skipped.is_none()),
-                recovered: checked.recovered,
-                rollback: observation.upgrade.as_ref().and_then(|upgrade| upgrade.rollback.clone()),
-                restarted: observation.upgrade.as_ref().map(|upgrade| upgrade.restarted.clone()).unwrap_or_default(),
-                clients: Some(observation.route.to_string()).filter(|route| !route.is_empty()),
-                capacity: observation.capacity.clone().filter(|_| observation.skipped.is_none()),
-                stalled: observation.stall.clone(),
-                connections: observation.connections.clone(),
-                purpose: run.plan.usage.purpose.clone(),
-                for_development: run.plan.usage.development.is_some(),
-                may_lose_data: rules::tolerates_loss(&run.plan.usage, &run.plan.redis),
-                findings,
-                ..empty.details.clone()
-            },
-            ..empty
-        });
-        verdict
-    }
-
-    /// Discards the result if the run or a container ran into a limit of this machine, and returns that limit.
-    pub(crate) async fn discard_if_limited(&mut self, outcome: &Outcome) -> Option<Failure> {
-        let limit = self.stage.limit_hit().await.or_else(|| lacks_files(outcome))?;
-        self.engine.result = None;
-        Some(limit)
-    }
-
     /// The scenario's row in the table of events; `None` if it is about something else.
     #[must_use]
     pub(crate) fn event_row(&mut self, result: &ScenarioResult) -> Option<Survival> {
-        let mut survival = self.result_of(result)?;
+        let mut survival = result_of(self, result)?;
         if matches!(result.outcome, Outcome::Skipped { .. } | Outcome::Unsupported { .. }) {
-            self.add_findings_of_tags(&mut survival.details.findings);
+            add_findings_of_tags(self, &mut survival.details.findings);
         }
         if self.stage.case.runs_applications() {
-            self.mark_as_of_workers(&mut survival, &result.outcome);
+            workers::mark_as_of_workers(self, &mut survival, &result.outcome);
         }
         let errors = survival.details.findings.iter_mut().filter(|finding| finding.severity == Severity::Error);
         errors.for_each(|error| blame_remarks(error, &self.stage.refused, &self.stage.case.subject.remarks()));
-        Some(survival)
-    }
-
-    /// Adds what the tags show where the images did not run. Manifests without a Redis have no plan.
-    fn add_findings_of_tags(&self, findings: &mut Vec<Finding>) {
-        let Ok(plan) = self.plan() else { return };
-        let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
-        let mut found = rules::of_tags(&facts, self.engine.upgraded.as_ref());
-        found.retain(|new| findings.iter().all(|known| known.id != new.id));
-        findings.extend(found);
-    }
-
-    fn result_of(&mut self, result: &ScenarioResult) -> Option<Survival> {
-        let mut survival = self.empty_result(self.stage.case.tagged_event()?, Fate::NotTried);
-        match &result.outcome {
-            _ if self.engine.result.is_some() => return self.engine.result.take(),
-            Outcome::Failed { message, .. } => {
-                let place = result.manifests.first().cloned();
-                survival.details.findings.push(rules::failed_start(survival.redis.clone(), message.clone(), place.clone()));
-                (survival.fate, survival.causes) = (Fate::NeverStarts, vec![Cause { text: message.clone(), place }]);
-            }
-            Outcome::Unsupported { capability, reason } => survival.reason = Some(format!("{capability}: {reason}")),
-            Outcome::Skipped { reason } | Outcome::Broken { message: reason, .. } => survival.reason = Some(reason.clone()),
-            Outcome::Passed => survival.reason = self.engine.impossible.take().or_else(|| Some("nothing happened".into())),
-        }
         Some(survival)
     }
 
@@ -215,6 +67,155 @@ impl World {
             details: Details { of_compose, compose_names, ..Details::default() },
         }
     }
+}
+
+/// Adds to the observation why containers do not start, and returns the first reason. Fails if that is a stand-in and not the manifests.
+pub(in crate::scenario::steps) async fn explain_crashes(world: &mut World, run: &Run) -> Step<Option<Failure>> {
+    let mut first = None;
+    for member in run.view().members {
+        let (pod, server) = (run.deployment.pod(&member), run.deployment.server(&member)?);
+        let sidecar = member.blocked_sidecar.iter().filter(|name| !server.left_out.contains(name));
+        let obstacle = [&member.container].into_iter().chain(sidecar).find_map(|name| obstacle(&pod.json, name));
+        let Some((obstacle, object)) = obstacle.zip(run.plan.set.get(&server.role.id.workload)) else { continue };
+        let failure = world.stage.not_started(object, &member.pod, &obstacle).await;
+        let Some(cause) = failure.cause().filter(|_| failure.is_violation()) else {
+            if member.answers() {
+                continue;
+            }
+            return Err(failure);
+        };
+        let log = if cause.last_words.is_empty() { String::new() } else { format!("; its log: {}", cause.last_words.join(" / ")) };
+        let (text, place) = (format!("{}{log}", cause.text), failure.places().first().cloned());
+        run.observation.borrow_mut().crashes.push(Crash { pod: member.pod, container: member.container, text, place });
+        first.get_or_insert(failure);
+    }
+    Ok(first)
+}
+
+/// Heals what lasts, waits for recovery, reads back, and checks the observation.
+async fn finish(world: &mut World, run: &Run) -> Step<(Observation, Checked)> {
+    if run.has_lasting_fault() {
+        world.heal().await?;
+    }
+    let compared = Box::pin(run.finish()).await?;
+    if world.stage.case.tagged_event().is_some() && run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty()) {
+        Box::pin(run.try_connections()).await?;
+    }
+    world.stage.evidence().timeline("comparison", serde_json::to_value(&compared)?);
+    world.engine.compared = Some(compared);
+    if run.observation.borrow().after.is_some() {
+        explain_crashes(world, run).await?;
+    }
+    if let Err(error) = Box::pin(run.roll_back()).await {
+        world.stage.case.subject.remark(format!("the rollback was not tested: {error}"));
+    }
+    let (observation, plan) = (run.observation.borrow().clone(), &run.plan);
+    world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
+    let checked = check(&observation);
+    if let Some(reason) = &checked.undecided {
+        return Err(Failure::broken(reason).due_to(checked.stalled.then_some(crate::scenario::steps::Circumstance::Stall)));
+    }
+    if checked.recovered == Some(false) || !observation.before.problems.is_empty() {
+        needs_all_tools(&observation, plan)?;
+    }
+    if checked.recovered == Some(true) {
+        world.redis_is_back();
+    }
+    Ok((observation, checked))
+}
+
+/// All findings for the faults so far, warnings included.
+pub(in crate::scenario::steps) async fn observed_findings(world: &mut World) -> Step<Vec<Finding>> {
+    let run = world.run().await?;
+    let (observation, checked) = finish(world, &run).await?;
+    Ok(world.diagnose(&run.plan, &observation, &checked.symptoms).await.findings)
+}
+
+/// Completes the observation and judges it. Fails with the worst findings.
+pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> Step {
+    let (observation, checked) = finish(world, run).await?;
+    let rules::Diagnosis { findings, causes } = world.diagnose(&run.plan, &observation, &checked.symptoms).await;
+    let worst = findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Warning);
+    let decisive = || findings.iter().filter(|finding| finding.severity == worst);
+    let seen = checked.symptoms.iter().find(|symptom| symptom.severity == worst).map(|symptom| symptom.text.as_str());
+    let message = decisive().map(|finding| finding.text.as_str()).chain(seen).collect::<Vec<_>>().join("\n");
+    let places = decisive().filter_map(|finding| finding.place.clone());
+    let verdict = match worst {
+        Severity::Error => Err(Failure::violated(message).standing_at(places)),
+        Severity::Untested => Err(Failure::skipped(message).standing_at(places)),
+        Severity::Warning => Ok(()),
+    };
+    let Some(event) = world.stage.case.tagged_event() else {
+        let is_of_another_event = |events: &[Event]| events.iter().any(|event| Some(*event) != observation.event);
+        decisive()
+            .filter(|finding| verdict.is_ok() && !is_of_another_event(&finding.events))
+            .for_each(|finding| world.stage.note(&finding.text));
+        checked.down_ms.into_iter().for_each(|ms| world.stage.note(format!("clients could not write for {ms} ms")));
+        let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
+        return verdict.map_err(|failure| failure.with_findings(errors.cloned().collect()));
+    };
+    // A stand-in may be why it does not start.
+    let fate = if (checked.fate, worst) == (Fate::NeverStarts, Severity::Untested) { Fate::NotTried } else { checked.fate };
+    let empty = world.empty_result(event, fate);
+    world.engine.result = Some(Survival {
+        reason: (fate == Fate::NotTried).then(|| observation.skipped.clone().unwrap_or_else(|| "no master accepts writes".into())),
+        acknowledged: checked.acknowledged,
+        lost: checked.lost,
+        down_ms: checked.down_ms,
+        causes,
+        pods: checked.pods,
+        details: Details {
+            in_flight: checked.in_flight,
+            failovers: checked.failovers,
+            faults_left_out: observation.faults_left_out.clone().filter(|_| observation.skipped.is_none()),
+            recovered: checked.recovered,
+            rollback: observation.upgrade.as_ref().and_then(|upgrade| upgrade.rollback.clone()),
+            restarted: observation.upgrade.as_ref().map(|upgrade| upgrade.restarted.clone()).unwrap_or_default(),
+            clients: Some(observation.route.to_string()).filter(|route| !route.is_empty()),
+            capacity: observation.capacity.clone().filter(|_| observation.skipped.is_none()),
+            stalled: observation.stall.clone(),
+            connections: observation.connections.clone(),
+            purpose: run.plan.usage.purpose.clone(),
+            for_development: run.plan.usage.development.is_some(),
+            may_lose_data: rules::tolerates_loss(&run.plan.usage, &run.plan.redis),
+            findings,
+            ..empty.details.clone()
+        },
+        ..empty
+    });
+    verdict
+}
+
+/// Discards the result if the run or a container ran into a limit of this machine, and returns that limit.
+pub(crate) async fn discard_if_limited(world: &mut World, outcome: &Outcome) -> Option<Failure> {
+    let limit = world.stage.limit_hit().await.or_else(|| lacks_files(outcome))?;
+    world.engine.result = None;
+    Some(limit)
+}
+
+/// Adds what the tags show where the images did not run. Manifests without a Redis have no plan.
+fn add_findings_of_tags(world: &World, findings: &mut Vec<Finding>) {
+    let Ok(plan) = deploy::plan(world) else { return };
+    let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
+    let mut found = rules::of_tags(&facts, world.engine.upgraded.as_ref());
+    found.retain(|new| findings.iter().all(|known| known.id != new.id));
+    findings.extend(found);
+}
+
+fn result_of(world: &mut World, result: &ScenarioResult) -> Option<Survival> {
+    let mut survival = world.empty_result(world.stage.case.tagged_event()?, Fate::NotTried);
+    match &result.outcome {
+        _ if world.engine.result.is_some() => return world.engine.result.take(),
+        Outcome::Failed { message, .. } => {
+            let place = result.manifests.first().cloned();
+            survival.details.findings.push(rules::failed_start(survival.redis.clone(), message.clone(), place.clone()));
+            (survival.fate, survival.causes) = (Fate::NeverStarts, vec![Cause { text: message.clone(), place }]);
+        }
+        Outcome::Unsupported { capability, reason } => survival.reason = Some(format!("{capability}: {reason}")),
+        Outcome::Skipped { reason } | Outcome::Broken { message: reason, .. } => survival.reason = Some(reason.clone()),
+        Outcome::Passed => survival.reason = world.engine.impossible.take().or_else(|| Some("nothing happened".into())),
+    }
+    Some(survival)
 }
 
 /// What replaces a failure that the limit of open files may have caused.

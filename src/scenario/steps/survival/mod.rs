@@ -1,13 +1,13 @@
 //! Steps that drive the survival engine: deploy, write, inject an event, and judge.
 
 mod applications;
-mod deploy;
-mod diagnose;
-mod judge;
+pub(super) mod deploy;
+pub(super) mod diagnose;
+pub(crate) mod judge;
 mod upgrade;
 mod values;
-mod whole_run;
-mod workers;
+pub(crate) mod whole_run;
+pub(crate) mod workers;
 
 use crate::{
     manifest::{Object, roles},
@@ -71,40 +71,38 @@ impl Engine {
     }
 }
 
-impl World {
-    /// The run. After an event, fails unless the deployment has recovered from it.
-    pub(super) async fn recovered_run(&mut self) -> Step<Rc<Run>> {
-        let run = self.run().await?;
-        if self.engine.is_after_event
-            && let Some(symptom) = run.recovery_error().await?
-        {
-            return Err(self.with_findings(&run, Failure::violated(&symptom.text), vec![symptom]).await);
-        }
-        Ok(run)
+/// The run. After an event, fails unless the deployment has recovered from it.
+pub(super) async fn recovered_run(world: &mut World) -> Step<Rc<Run>> {
+    let run = world.run().await?;
+    if world.engine.is_after_event
+        && let Some(symptom) = run.recovery_error().await?
+    {
+        return Err(world.with_findings(&run, Failure::violated(&symptom.text), vec![symptom]).await);
     }
+    Ok(run)
+}
 
-    pub(super) async fn inject_event(&mut self, event: Event) -> Step {
-        // The table of events has another scenario for the last fault.
-        let parts = injectors::parts(event).filter(|_| self.stage.case.tagged_event().is_some());
-        self.inject_faults(event, parts.map_or(injectors::whole(event), |[first, _]| first)).await
+pub(super) async fn inject_event(world: &mut World, event: Event) -> Step {
+    // The table of events has another scenario for the last fault.
+    let parts = injectors::parts(event).filter(|_| world.stage.case.tagged_event().is_some());
+    inject_faults(world, event, parts.map_or(injectors::whole(event), |[first, _]| first)).await
+}
+
+async fn inject_faults(world: &mut World, event: Event, faults: Inject) -> Step {
+    Box::pin(workers::watch_listeners(world)).await?;
+    let run = recovered_run(world).await?;
+    if event.changes_manifests() {
+        upgrade::prepare_upgrade(world, &run).await?;
     }
-
-    async fn inject_faults(&mut self, event: Event, faults: Inject) -> Step {
-        Box::pin(self.watch_listeners()).await?;
-        let run = self.recovered_run().await?;
-        if event.changes_manifests() {
-            self.prepare_upgrade(&run).await?;
-        }
-        self.age_writes(&run).await?;
-        run.inject(event, faults, self.stage.case.tagged_event().is_some()).await?;
-        let run = self.follow(run);
-        self.record_faults(&run);
-        self.engine.is_after_event = true;
-        // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the user's must not pass without it.
-        match &run.observation.borrow().skipped {
-            Some(reason) if self.stage.case.tagged_event().is_none() => Err(Failure::skipped(format!("{event} cannot happen: {reason}"))),
-            _ => Ok(()),
-        }
+    world.age_writes(&run).await?;
+    run.inject(event, faults, world.stage.case.tagged_event().is_some()).await?;
+    let run = upgrade::follow(world, run);
+    world.record_faults(&run);
+    world.engine.is_after_event = true;
+    // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the user's must not pass without it.
+    match &run.observation.borrow().skipped {
+        Some(reason) if world.stage.case.tagged_event().is_none() => Err(Failure::skipped(format!("{event} cannot happen: {reason}"))),
+        _ => Ok(()),
     }
 }
 
@@ -122,7 +120,7 @@ declare!(redis_runs_with_only_what_it_needs: StartsRedis, DeploysOneRedis);
 /// Applies only what Redis needs and waits until it has settled. Works for every topology; the scenario runs once for each Redis workload.
 #[given("Redis runs with only what it needs")]
 async fn redis_runs_with_only_what_it_needs(world: &mut World) -> Step {
-    world.deploy_needed().await
+    deploy::deploy_needed(world).await
 }
 
 declare!(it_happens: InjectsFault, InjectsEvent);
@@ -130,7 +128,7 @@ declare!(it_happens: InjectsFault, InjectsEvent);
 #[when(expr = "{string} happens to it")]
 async fn it_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
-    if world.engine.impossible.is_some() { Ok(()) } else { world.inject_event(event).await }
+    if world.engine.impossible.is_some() { Ok(()) } else { inject_event(world, event).await }
 }
 
 declare!(its_last_fault_happens: InjectsFault, InjectsEndOfEvent);
@@ -139,7 +137,7 @@ declare!(its_last_fault_happens: InjectsFault, InjectsEndOfEvent);
 async fn its_last_fault_happens(world: &mut World, event: String) -> Step {
     let event: Event = event.parse().map_err(Failure::broken)?;
     let fault = injectors::parts(event).map_or(injectors::whole(event), |[_, last]| last);
-    if world.engine.impossible.is_some() { Ok(()) } else { world.inject_faults(event, fault).await }
+    if world.engine.impossible.is_some() { Ok(()) } else { inject_faults(world, event, fault).await }
 }
 
 /// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data. After an event, Redis must also recover.
@@ -157,7 +155,7 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
     }
     drop(run);
     let run = world.run().await?;
-    world.judge(&run).await
+    judge::judge(world, &run).await
 }
 
 /// Fails if Redis does not recover from the event or loses any acknowledged write, even one that its settings allow it to lose.
@@ -169,7 +167,7 @@ async fn no_write_is_lost(world: &mut World) -> Step {
     let run = world.engine.run.clone().filter(|run| run.observation.borrow().event.is_some());
     let run = run.ok_or_else(|| Failure::broken("this step needs an event: When \"power-cut\" happens to it"))?;
     if run.observation.borrow().shards.iter().all(|shard| shard.read_back.is_none()) {
-        world.judge(&run).await?;
+        judge::judge(world, &run).await?;
     }
     let checked = survival::check::check(&run.observation.borrow());
     let seen = match checked.in_flight.filter(|writes| writes.lost > 0) {
@@ -180,5 +178,5 @@ async fn no_write_is_lost(world: &mut World) -> Step {
         None if checked.lost > 0 => format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged),
         None => return Ok(()),
     };
-    Err(world.lost(&run, seen).await)
+    Err(diagnose::lost(world, &run, seen).await)
 }

@@ -7,7 +7,7 @@ use crate::{
         compose::{keep_anonymous_volumes, with_claim_names_of},
         take_known_values,
     },
-    scenario::steps::{Failure, Step, World, stage::admission::admit_clients},
+    scenario::steps::{Failure, Step, World, stage::admission::admit_clients, survival::deploy},
     survival::{OLD_DO_NOT_RUN, run::Run},
     targets::{Capability, apply_accepted},
 };
@@ -25,7 +25,7 @@ impl World {
         };
         let do_not_run = Some(crate::scenario::steps::Circumstance::OldManifestsDoNotRun);
         let old = old.map_err(|error| Failure::skipped(format!("{OLD_DO_NOT_RUN}: {error}")).due_to(do_not_run))?;
-        let (new, applications) = Box::pin(self.upgraded()).await?;
+        let (new, applications) = Box::pin(upgraded(self)).await?;
         let mut new = keep_anonymous_volumes(&new);
         let Some(counterpart) = old.counterpart(&new, index.unwrap_or(0)) else {
             return Err(Failure::skipped(format!("the old manifests do not have {}", self.stage.redis()?.workload)));
@@ -42,8 +42,8 @@ impl World {
         self.stage.keep_set(Arc::new(old));
         self.stage.case.redis = Some(counterpart);
         self.engine.upgraded = self.stage.roles()?.redis.get(counterpart).cloned();
-        let deployed = match self.objects_to_apply().await {
-            Ok(objects) => self.deploy(objects.unwrap_or_default()).await,
+        let deployed = match deploy::objects_to_apply(self).await {
+            Ok(objects) => deploy::deploy(self, objects.unwrap_or_default()).await,
             Err(failure) => Err(failure),
         };
         self.stage.keep_set(Arc::new(new));
@@ -53,45 +53,45 @@ impl World {
             |failure| if failure.is_violation() { failure.unless(Some(OLD_DO_NOT_RUN.into())).due_to(do_not_run) } else { failure },
         )
     }
+}
 
-    /// The set that the upgrade applies, and its applications.
-    async fn upgraded(&mut self) -> Step<(Arc<ManifestSet>, Arc<Applications>)> {
-        let subject = Arc::clone(&self.stage.case.subject);
-        if self.stage.case.mutant.is_some() {
-            return Ok((self.stage.set()?, self.stage.applications()?));
-        }
-        let installed = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
-        let old = subject.old_as_written().await.transpose().map_err(|error| Failure::from(error.as_ref()))?;
-        let old = old.as_ref().unwrap_or(&installed);
-        old.teach_secrets(self.stage.evidence().redactor());
-        let Some(new) = subject.upgraded_over(old).await.map_err(|reason| Failure::skipped(format!("at the upgrade, {reason}")))? else {
-            return Ok((self.stage.set()?, Arc::new(Applications::of_upgrade(old, &installed))));
-        };
-        let needed = self.stage.completed(&new.relevant(&Roles::of(&new)).set).await?.set;
-        needed.teach_secrets(self.stage.evidence().redactor());
-        Ok((Arc::new(needed), Arc::new(Applications::of_upgrade(old, &new))))
+/// The set that the upgrade applies, and its applications.
+async fn upgraded(world: &mut World) -> Step<(Arc<ManifestSet>, Arc<Applications>)> {
+    let subject = Arc::clone(&world.stage.case.subject);
+    if world.stage.case.mutant.is_some() {
+        return Ok((world.stage.set()?, world.stage.applications()?));
     }
+    let installed = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+    let old = subject.old_as_written().await.transpose().map_err(|error| Failure::from(error.as_ref()))?;
+    let old = old.as_ref().unwrap_or(&installed);
+    old.teach_secrets(world.stage.evidence().redactor());
+    let Some(new) = subject.upgraded_over(old).await.map_err(|reason| Failure::skipped(format!("at the upgrade, {reason}")))? else {
+        return Ok((world.stage.set()?, Arc::new(Applications::of_upgrade(old, &installed))));
+    };
+    let needed = world.stage.completed(&new.relevant(&Roles::of(&new)).set).await?.set;
+    needed.teach_secrets(world.stage.evidence().redactor());
+    Ok((Arc::new(needed), Arc::new(Applications::of_upgrade(old, &new))))
+}
 
-    /// Gives the run the manifests to upgrade to.
-    pub(super) async fn prepare_upgrade(&mut self, run: &Run) -> Step {
-        if Arc::ptr_eq(&run.plan.set, &self.stage.set()?) {
-            return Ok(());
-        }
-        let objects = self.objects_to_apply().await?.unwrap_or_default();
-        self.engine.objects = [self.stage.namespaces_in_no_file(&objects).await?, objects].concat();
-        // The clients get past each network policy, so new ones are applied first.
-        let first = self.engine.objects.iter().filter(|object| ["Namespace", "NetworkPolicy"].contains(&object.kind()));
-        let target = self.stage.target().await?;
-        apply_accepted(target.as_ref(), first.cloned().collect()).await?;
-        admit_clients(target.as_ref(), &run.plan.redis.server.id.workload.namespace).await?;
-        run.next.replace(Some(self.plan()?));
-        Ok(())
+/// Gives the run the manifests to upgrade to.
+pub(super) async fn prepare_upgrade(world: &mut World, run: &Run) -> Step {
+    if Arc::ptr_eq(&run.plan.set, &world.stage.set()?) {
+        return Ok(());
     }
+    let objects = deploy::objects_to_apply(world).await?.unwrap_or_default();
+    world.engine.objects = [world.stage.namespaces_in_no_file(&objects).await?, objects].concat();
+    // The clients get past each network policy, so new ones are applied first.
+    let first = world.engine.objects.iter().filter(|object| ["Namespace", "NetworkPolicy"].contains(&object.kind()));
+    let target = world.stage.target().await?;
+    apply_accepted(target.as_ref(), first.cloned().collect()).await?;
+    admit_clients(target.as_ref(), &run.plan.redis.server.id.workload.namespace).await?;
+    run.next.replace(Some(deploy::plan(world)?));
+    Ok(())
+}
 
-    /// The run that goes on after an event.
-    pub(super) fn follow(&mut self, run: Rc<Run>) -> Rc<Run> {
-        let Some(next) = run.successor.take() else { return run };
-        self.stage.was_applied(&next.plan.applied, &next.plan.objects);
-        Rc::clone(self.engine.run.insert(Rc::from(next)))
-    }
+/// The run that goes on after an event.
+pub(super) fn follow(world: &mut World, run: Rc<Run>) -> Rc<Run> {
+    let Some(next) = run.successor.take() else { return run };
+    world.stage.was_applied(&next.plan.applied, &next.plan.objects);
+    Rc::clone(world.engine.run.insert(Rc::from(next)))
 }

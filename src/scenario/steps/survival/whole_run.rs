@@ -2,7 +2,7 @@
 
 use crate::{
     rules,
-    scenario::steps::{Step, World},
+    scenario::steps::{Step, World, survival::judge},
     survival::{
         Event, Severity,
         check::check,
@@ -13,44 +13,42 @@ use crate::{
 };
 use std::sync::Arc;
 
-impl World {
-    /// Completes the observation, and returns what it proves to be wrong. These are warnings: no step has failed by them.
-    pub(crate) async fn warnings_of_run(&mut self) -> Step<Vec<Finding>> {
-        // The last step of such a scenario is this judgement.
-        let is_judged = self.stage.case.tagged_event().is_some();
-        if is_judged || self.engine.run.is_none() {
-            return Ok(Vec::new());
-        }
-        let run = self.run().await?;
-        let allows_loss = self.grounds.allows_loss || self.grounds.data_was_deleted;
-        Box::pin(run.conclude(!allows_loss)).await?;
-        self.explain_crashes(&run).await?;
-        let mut observation = run.observation.borrow().clone();
-        self.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
-        let mut symptoms = check(&observation).symptoms;
-        // A procedure is no event. It may end Redis without grace, so it must keep what a forced deletion keeps.
-        if observation.event.is_none() && !allows_loss {
-            observation.event = Some(Event::PodForceDeleted);
-            let is_due = |symptom: &Symptom| matches!(symptom.kind, SymptomKind::Lost { .. }) && symptom.severity == Severity::Error;
-            let losses: Vec<Symptom> = check(&observation).symptoms.into_iter().filter(is_due).collect();
-            observation.event = observation.event.filter(|_| !losses.is_empty());
-            symptoms.extend(losses);
-        }
-        symptoms.retain(|symptom| !is_allowed_loss(symptom, allows_loss));
-
-        // As in `verify PATH`, what does not matter for the use of this Redis is a hint.
-        let (applications, config) = (self.stage.applications()?, &run.plan.config);
-        let stated = self.stage.stated_use.or_else(|| config.stated_use(&run.plan.redis.server.id.workload));
-        let plan = Plan { usage: Arc::new(applications.usage(&run.plan.redis, stated, !config.all_findings)), ..run.plan.clone() };
-        let mut findings = self.diagnose(&plan, &observation, &symptoms).await.findings;
-        findings.retain(|finding| is_proven(finding, observation.stall.is_some()));
-        // A variant overrides settings on purpose.
-        let written = self.stage.written()?.hashes();
-        if self.stage.case.subject.manifests().await.is_ok_and(|own| own.hashes() != written) {
-            findings.retain(|finding| !rules::is_override(finding));
-        }
-        Ok(findings.into_iter().map(|finding| Finding { severity: Severity::Warning, events: Vec::new(), ..finding }).collect())
+/// Completes the observation, and returns what it proves to be wrong. These are warnings: no step has failed by them.
+pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
+    // The last step of such a scenario is this judgement.
+    let is_judged = world.stage.case.tagged_event().is_some();
+    if is_judged || world.engine.run.is_none() {
+        return Ok(Vec::new());
     }
+    let run = world.run().await?;
+    let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
+    Box::pin(run.conclude(!allows_loss)).await?;
+    judge::explain_crashes(world, &run).await?;
+    let mut observation = run.observation.borrow().clone();
+    world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
+    let mut symptoms = check(&observation).symptoms;
+    // A procedure is no event. It may end Redis without grace, so it must keep what a forced deletion keeps.
+    if observation.event.is_none() && !allows_loss {
+        observation.event = Some(Event::PodForceDeleted);
+        let is_due = |symptom: &Symptom| matches!(symptom.kind, SymptomKind::Lost { .. }) && symptom.severity == Severity::Error;
+        let losses: Vec<Symptom> = check(&observation).symptoms.into_iter().filter(is_due).collect();
+        observation.event = observation.event.filter(|_| !losses.is_empty());
+        symptoms.extend(losses);
+    }
+    symptoms.retain(|symptom| !is_allowed_loss(symptom, allows_loss));
+
+    // As in `verify PATH`, what does not matter for the use of this Redis is a hint.
+    let (applications, config) = (world.stage.applications()?, &run.plan.config);
+    let stated = world.stage.stated_use.or_else(|| config.stated_use(&run.plan.redis.server.id.workload));
+    let plan = Plan { usage: Arc::new(applications.usage(&run.plan.redis, stated, !config.all_findings)), ..run.plan.clone() };
+    let mut findings = world.diagnose(&plan, &observation, &symptoms).await.findings;
+    findings.retain(|finding| is_proven(finding, observation.stall.is_some()));
+    // A variant overrides settings on purpose.
+    let written = world.stage.written()?.hashes();
+    if world.stage.case.subject.manifests().await.is_ok_and(|own| own.hashes() != written) {
+        findings.retain(|finding| !rules::is_override(finding));
+    }
+    Ok(findings.into_iter().map(|finding| Finding { severity: Severity::Warning, events: Vec::new(), ..finding }).collect())
 }
 
 /// Whether it is a loss that the scenario or the settings allow. The checker makes a warning of the latter.

@@ -27,148 +27,145 @@ use std::{collections::BTreeSet, time::Duration};
 /// More pods of one Deployment show nothing new.
 const MAX_PODS: u64 = 3;
 
-impl World {
-    /// Applies the workers of the run's Redis and what they need.
-    async fn start_applications(&mut self, run: &Run) -> Step<Vec<Listener>> {
-        let (workers, set) = (self.stage.case.subject.workers().await, self.stage.set()?);
-        let own = || workers.of(&run.plan.redis.server.id.workload);
-        for key in own().flat_map(|worker| &worker.forbidden) {
-            self.stage
-                .case
-                .subject
-                .remark(format!("{key} was not started, because pods reach the network here: add it to --run-applications"));
-        }
-        let applied: BTreeSet<ObjectKey> = self.engine.objects.iter().map(Object::key).collect();
-        let others: Vec<Object> =
-            set.objects.iter().filter(|one| Workload::of(one).is_none() && !applied.contains(&one.key())).cloned().collect();
-        for object in [self.stage.namespaces_in_no_file(&set.objects).await?, others].concat() {
-            self.apply_application(object).await?;
-        }
-        let (needs, mut listeners) = (own().flat_map(|worker| &worker.needs).collect::<BTreeSet<_>>(), Vec::new());
-        for workload in set.workloads().filter(|workload| needs.contains(&workload.object.key())) {
-            let key = workload.object.key();
-            let refusal = if applied.contains(&key) { None } else { self.apply_application(workload.object.clone()).await? };
-            let missing = self.stage.applied()?.without_program.iter().find(|without| without.owner == key).map(|without| {
-                let remedy = "name a program for it under `images:` in the config file";
-                format!("the image {} is not available: {}", without.image, without.reason.as_deref().unwrap_or(remedy))
-            });
-            listeners.extend(own().any(|worker| worker.key == key).then(|| Listener::of(&workload, refusal.or(missing))));
-        }
-        Ok(listeners)
+/// Applies the workers of the run's Redis and what they need.
+async fn start_applications(world: &mut World, run: &Run) -> Step<Vec<Listener>> {
+    let (workers, set) = (world.stage.case.subject.workers().await, world.stage.set()?);
+    let own = || workers.of(&run.plan.redis.server.id.workload);
+    for key in own().flat_map(|worker| &worker.forbidden) {
+        world
+            .stage
+            .case
+            .subject
+            .remark(format!("{key} was not started, because pods reach the network here: add it to --run-applications"));
     }
-
-    /// Returns why it cannot run here. That keeps no other application from being tested.
-    async fn apply_application(&mut self, mut object: Object) -> Step<Option<String>> {
-        if object.str_at("/spec/template/spec/containers/0/image") == Some(UNBUILT_IMAGE) {
-            return Ok(Some("it has no image: build it, and name the result by `image:`".into()));
-        }
-        if let Some(pods) =
-            object.json["spec"]["replicas"].as_u64().filter(|pods| *pods == 0 || *pods > MAX_PODS && object.kind() == "Deployment")
-        {
-            object.json["spec"]["replicas"] = pods.clamp(1, MAX_PODS).into();
-            self.stage.case.subject.remark(format!("{} was scaled from {pods} to {}", object.key(), pods.clamp(1, MAX_PODS)));
-        }
-        let reason = match apply_accepted(self.stage.target().await?.as_ref(), vec![object.clone()]).await {
-            Ok((applied, refusals)) => {
-                self.stage.remark_on(&applied, &[]);
-                self.stage.also_applied(&applied);
-                refusals.first().map(|refusal| format!("the API server refuses it: {}", refusal.reason))
-            }
-            Err(TargetError::Unsupported(lack)) => Some(lack.to_string()),
-            Err(error) => return Err(error.into()),
-        };
-        Ok(reason.inspect(|reason| self.stage.case.subject.remark(format!("{} was left out: {reason}", object.key()))))
+    let applied: BTreeSet<ObjectKey> = world.engine.objects.iter().map(Object::key).collect();
+    let others: Vec<Object> =
+        set.objects.iter().filter(|one| Workload::of(one).is_none() && !applied.contains(&one.key())).cloned().collect();
+    for object in [world.stage.namespaces_in_no_file(&set.objects).await?, others].concat() {
+        apply_application(world, object).await?;
     }
-
-    /// The workload that a step names.
-    fn listener_named(&self, name: &str) -> Step<ObjectKey> {
-        // A team knows the names in its manifests. A built-in guarantee runs on any, and means the workload that runs its example server.
-        if self.stage.case.is_built_in() {
-            let example = self.stage.applied()?.fixtures.iter().find(|fixture| fixture.program == name);
-            return example
-                .map(|fixture| fixture.owner.clone())
-                .ok_or_else(|| Failure::skipped(format!("the example {name} does not run")));
-        }
-        Ok(names::workload(self.stage.set()?.as_ref(), name)?.0.object.key())
+    let (needs, mut listeners) = (own().flat_map(|worker| &worker.needs).collect::<BTreeSet<_>>(), Vec::new());
+    for workload in set.workloads().filter(|workload| needs.contains(&workload.object.key())) {
+        let key = workload.object.key();
+        let refusal = if applied.contains(&key) { None } else { apply_application(world, workload.object.clone()).await? };
+        let missing = world.stage.applied()?.without_program.iter().find(|without| without.owner == key).map(|without| {
+            let remedy = "name a program for it under `images:` in the config file";
+            format!("the image {} is not available: {}", without.image, without.reason.as_deref().unwrap_or(remedy))
+        });
+        listeners.extend(own().any(|worker| worker.key == key).then(|| Listener::of(&workload, refusal.or(missing))));
     }
+    Ok(listeners)
+}
 
-    /// Before the first fault, records how the workloads listen that later steps ask about.
-    pub(crate) async fn watch_listeners(&mut self) -> Step {
-        let names = self.stage.case.scenario.steps.arguments(Property::ChecksListener);
-        let keys = names.map(|name| self.listener_named(name)).collect::<Step<BTreeSet<_>>>()?;
-        if keys.is_empty() || self.run().await?.observation.borrow().listening.is_some() {
-            return Ok(());
-        }
-        let (set, mut listeners) = (self.stage.set()?, Vec::new());
-        for workload in set.workloads().filter(|workload| keys.contains(&workload.object.key())) {
-            self.stage.has_a_program(&workload.object.key(), workload.object.name())?;
-            listeners.push(Listener::of(&workload, None));
-        }
-        Ok(Box::pin(self.run().await?.await_listeners(listeners)).await?)
+/// Returns why it cannot run here. That keeps no other application from being tested.
+async fn apply_application(world: &mut World, mut object: Object) -> Step<Option<String>> {
+    if object.str_at("/spec/template/spec/containers/0/image") == Some(UNBUILT_IMAGE) {
+        return Ok(Some("it has no image: build it, and name the result by `image:`".into()));
     }
-
-    /// Waits for Redis, then for the workloads.
-    async fn watch_listeners_again(&mut self, run: &Run, limit: Option<Duration>) -> Step {
-        if run.observation.borrow().listening.is_none() || self.fault.began.is_none() {
-            return Err(Failure::broken("this step needs a fault of Redis, such as: When Redis refuses connections for 10 seconds"));
-        }
-        let settling = if run.has_lasting_fault() { run.await_masters(None).await? } else { run.await_goal(Goal::Recovered, None).await? };
-        if let Some(problem) = settling.problems.first() {
-            return Err(Failure::skipped(format!("Redis does not recover: {}", problem.text)));
-        }
-        if self.stage.case.tagged_event().is_some() {
-            run.stop_clients().await?;
-        }
-        Ok(Box::pin(run.await_listeners_again(limit)).await?)
+    if let Some(pods) =
+        object.json["spec"]["replicas"].as_u64().filter(|pods| *pods == 0 || *pods > MAX_PODS && object.kind() == "Deployment")
+    {
+        object.json["spec"]["replicas"] = pods.clamp(1, MAX_PODS).into();
+        world.stage.case.subject.remark(format!("{} was scaled from {pods} to {}", object.key(), pods.clamp(1, MAX_PODS)));
     }
+    let reason = match apply_accepted(world.stage.target().await?.as_ref(), vec![object.clone()]).await {
+        Ok((applied, refusals)) => {
+            world.stage.remark_on(&applied, &[]);
+            world.stage.also_applied(&applied);
+            refusals.first().map(|refusal| format!("the API server refuses it: {}", refusal.reason))
+        }
+        Err(TargetError::Unsupported(lack)) => Some(lack.to_string()),
+        Err(error) => return Err(error.into()),
+    };
+    Ok(reason.inspect(|reason| world.stage.case.subject.remark(format!("{} was left out: {reason}", object.key()))))
+}
 
-    /// Judges one workload, or all.
-    fn judge_listeners(&mut self, run: &Run, only: Option<&ObjectKey>) -> Step {
-        let (observation, plan) = (run.observation.borrow(), &run.plan);
-        self.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
-        let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
-        let (listening, event) = (observation.listening.clone().unwrap_or_default(), self.stage.case.tagged_event());
-        let (mut results, mut findings) = (Vec::new(), Vec::new());
-        for listener in listening.workloads.iter().filter(|listener| only.is_none_or(|key| *key == listener.key())) {
-            results.push(self.worker_result(listener.key().to_string(), listening.check(listener)));
-            findings.extend(rules::of_worker(&facts, &observation, listener));
-        }
-        if results.is_empty() {
-            return Err(Failure::skipped("no such application uses this Redis"));
-        }
-        for finding in &mut findings {
-            finding.events.extend(event);
-            // A guarantee forbids what the manifests may allow.
-            if event.is_none() && finding.severity == Severity::Warning {
-                finding.severity = Severity::Error;
-            }
-        }
-        let verdict = verdict(&findings).map_err(|failure| unless_stalled(run, failure));
-        let Some(event) = event else {
-            results.iter().for_each(|result| self.stage.note(format!("{} {}", result.workload, result.listens)));
-            return verdict.map_err(|failure| failure.with_findings(findings));
-        };
-        let mut row = self.empty_result(event, Fate::NotTried);
-        (row.details.workers, row.details.findings) = (results, findings);
-        self.engine.result = Some(row);
-        verdict
+/// The workload that a step names.
+fn listener_named(world: &World, name: &str) -> Step<ObjectKey> {
+    // A team knows the names in its manifests. A built-in guarantee runs on any, and means the workload that runs its example server.
+    if world.stage.case.is_built_in() {
+        let example = world.stage.applied()?.fixtures.iter().find(|fixture| fixture.program == name);
+        return example.map(|fixture| fixture.owner.clone()).ok_or_else(|| Failure::skipped(format!("the example {name} does not run")));
     }
+    Ok(names::workload(world.stage.set()?.as_ref(), name)?.0.object.key())
+}
 
-    fn worker_result(&self, workload: String, listens: Listens) -> WorkerResult {
-        let fault = self.stage.case.scenario.name.split(" — ").next().unwrap_or_default().to_owned();
-        WorkerResult { workload, fault, listens }
+/// Before the first fault, records how the workloads listen that later steps ask about.
+pub(crate) async fn watch_listeners(world: &mut World) -> Step {
+    let names = world.stage.case.scenario.steps.arguments(Property::ChecksListener);
+    let keys = names.map(|name| listener_named(world, name)).collect::<Step<BTreeSet<_>>>()?;
+    if keys.is_empty() || world.run().await?.observation.borrow().listening.is_some() {
+        return Ok(());
     }
+    let (set, mut listeners) = (world.stage.set()?, Vec::new());
+    for workload in set.workloads().filter(|workload| keys.contains(&workload.object.key())) {
+        world.stage.has_a_program(&workload.object.key(), workload.object.name())?;
+        listeners.push(Listener::of(&workload, None));
+    }
+    Ok(Box::pin(world.run().await?.await_listeners(listeners)).await?)
+}
 
-    /// Marks the row of a scenario with applications, and adds why it has no result.
-    pub(super) fn mark_as_of_workers(&self, row: &mut Survival, outcome: &Outcome) {
-        row.details.only_workers = true;
-        match outcome {
-            Outcome::Skipped { .. } if !row.details.workers.is_empty() => {}
-            Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } | Outcome::Broken { message: reason, .. } => {
-                row.details.workers = vec![self.worker_result("workers".into(), Listens::NotTested { reason: reason.clone() })];
-            }
-            Outcome::Passed | Outcome::Failed { .. } => {}
+/// Waits for Redis, then for the workloads.
+async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Duration>) -> Step {
+    if run.observation.borrow().listening.is_none() || world.fault.began.is_none() {
+        return Err(Failure::broken("this step needs a fault of Redis, such as: When Redis refuses connections for 10 seconds"));
+    }
+    let settling = if run.has_lasting_fault() { run.await_masters(None).await? } else { run.await_goal(Goal::Recovered, None).await? };
+    if let Some(problem) = settling.problems.first() {
+        return Err(Failure::skipped(format!("Redis does not recover: {}", problem.text)));
+    }
+    if world.stage.case.tagged_event().is_some() {
+        run.stop_clients().await?;
+    }
+    Ok(Box::pin(run.await_listeners_again(limit)).await?)
+}
+
+/// Judges one workload, or all.
+fn judge_listeners(world: &mut World, run: &Run, only: Option<&ObjectKey>) -> Step {
+    let (observation, plan) = (run.observation.borrow(), &run.plan);
+    world.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
+    let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
+    let (listening, event) = (observation.listening.clone().unwrap_or_default(), world.stage.case.tagged_event());
+    let (mut results, mut findings) = (Vec::new(), Vec::new());
+    for listener in listening.workloads.iter().filter(|listener| only.is_none_or(|key| *key == listener.key())) {
+        results.push(worker_result(world, listener.key().to_string(), listening.check(listener)));
+        findings.extend(rules::of_worker(&facts, &observation, listener));
+    }
+    if results.is_empty() {
+        return Err(Failure::skipped("no such application uses this Redis"));
+    }
+    for finding in &mut findings {
+        finding.events.extend(event);
+        // A guarantee forbids what the manifests may allow.
+        if event.is_none() && finding.severity == Severity::Warning {
+            finding.severity = Severity::Error;
         }
+    }
+    let verdict = verdict(&findings).map_err(|failure| unless_stalled(run, failure));
+    let Some(event) = event else {
+        results.iter().for_each(|result| world.stage.note(format!("{} {}", result.workload, result.listens)));
+        return verdict.map_err(|failure| failure.with_findings(findings));
+    };
+    let mut row = world.empty_result(event, Fate::NotTried);
+    (row.details.workers, row.details.findings) = (results, findings);
+    world.engine.result = Some(row);
+    verdict
+}
+
+fn worker_result(world: &World, workload: String, listens: Listens) -> WorkerResult {
+    let fault = world.stage.case.scenario.name.split(" — ").next().unwrap_or_default().to_owned();
+    WorkerResult { workload, fault, listens }
+}
+
+/// Marks the row of a scenario with applications, and adds why it has no result.
+pub(super) fn mark_as_of_workers(world: &World, row: &mut Survival, outcome: &Outcome) {
+    row.details.only_workers = true;
+    match outcome {
+        Outcome::Skipped { .. } if !row.details.workers.is_empty() => {}
+        Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } | Outcome::Broken { message: reason, .. } => {
+            row.details.workers = vec![worker_result(world, "workers".into(), Listens::NotTested { reason: reason.clone() })];
+        }
+        Outcome::Passed | Outcome::Failed { .. } => {}
     }
 }
 
@@ -205,7 +202,7 @@ async fn its_applications_run(world: &mut World) -> Step {
     }
     let skips_probes = !run.plan.config.real_time && world.stage.case.tagged_event().is_some() && run.view().members.len() == 1;
     run.target().skip_waits(Skip { probe_delays: skips_probes, ..Skip::default() });
-    let mut listeners = Box::pin(world.start_applications(&run)).await?;
+    let mut listeners = Box::pin(start_applications(world, &run)).await?;
     for listener in listeners.iter_mut().filter(|_| loses_node) {
         let pods = pods_of(run.target(), &listener.key()).await?;
         if !pods.is_empty() && pods.iter().all(|pod| pod["spec"]["nodeName"].as_str() == node.as_deref()) {
@@ -217,7 +214,7 @@ async fn its_applications_run(world: &mut World) -> Step {
         fault::uncordon_node(run.target(), node).await?;
     }
     let is_testable = run.observation.borrow().listening.iter().any(|all| all.workloads.iter().any(|one| all.untestable(one).is_none()));
-    if is_testable { Ok(()) } else { world.judge_listeners(&run, None) }
+    if is_testable { Ok(()) } else { judge_listeners(world, &run, None) }
 }
 
 declare!(the_workload_listens_again: NeedsApplications, ChecksListener, Names(1, "workload"));
@@ -225,13 +222,13 @@ declare!(the_workload_listens_again: NeedsApplications, ChecksListener, Names(1,
 /// Fix: Let {1} reconnect and subscribe again, or exit when it loses Redis.
 #[then(expr = "the workload {string} listens again within {duration}")]
 async fn the_workload_listens_again(world: &mut World, name: String, limit: words::Duration) -> Step {
-    let (run, key) = (world.run().await?, world.listener_named(&name)?);
+    let (run, key) = (world.run().await?, listener_named(world, &name)?);
     let is_watched = run.observation.borrow().listening.iter().flat_map(|listening| &listening.workloads).any(|one| one.key() == key);
     if !is_watched && world.fault.began.is_some() && world.has_inserted_steps() {
         return Err(Failure::unforeseen("the When of the first fault"));
     }
-    world.watch_listeners_again(&run, Some(limit.0)).await?;
-    world.judge_listeners(&run, Some(&key))
+    watch_listeners_again(world, &run, Some(limit.0)).await?;
+    judge_listeners(world, &run, Some(&key))
 }
 
 /// Each workload of `its applications run` is blocked and subscribed as before. It has 30 s, and more if it restarts.
@@ -248,6 +245,6 @@ async fn every_worker_listens_again(world: &mut World) -> Step {
         world.engine.impossible = Some("no replica took over".into());
         return Ok(());
     }
-    world.watch_listeners_again(&run, None).await?;
-    world.judge_listeners(&run, None)
+    watch_listeners_again(world, &run, None).await?;
+    judge_listeners(world, &run, None)
 }

@@ -44,44 +44,17 @@ impl World {
         Seen { clock: self.stage.evidence().clock(), events, limit, ledger, outages: &engine.outages, compared, observed }.history()
     }
 
-    /// The outage of each fault that interrupted the clients, once they have stopped.
-    pub(in crate::scenario::steps) fn outages(&self, run: &Run) -> Vec<Outage> {
-        let faults: Vec<u64> = self.faults_unix_ns().into_iter().map(|fault| run.at_ms(fault)).chain([u64::MAX]).collect();
-        let outages = faults.windows(2).filter_map(|pair| run.observation.borrow().outage(&(pair[0]..pair[1])));
-        outages
-            .filter(|outage| outage.down_ms > 0 || outage.is_open)
-            .map(|outage| {
-                let from = self.time_of(run, outage.from_ms);
-                Outage { span: Span { from, until: from + Duration::from_millis(outage.down_ms) }, recovered: !outage.is_open }
-            })
-            .collect()
-    }
-
     pub(in crate::scenario::steps) fn longest_outage(&self, run: &Run) -> Option<Outage> {
-        longest(&self.outages(run)).cloned()
-    }
-
-    /// Keeps the outages for the history. If the run skipped a probe's delay, the pod counts as ready only after it.
-    pub(super) fn record_outages(&mut self, run: &Run) {
-        self.engine.outages = self.outages(run);
-        let Some(at) = run.observation.borrow().skipped_until_ms.map(|due_ms| self.time_of(run, due_ms)) else { return };
-        if let Some(ready) = self.fault.events.iter_mut().rfind(|event| event.kind == EventKind::Ready && event.at < at) {
-            (ready.at, ready.what) = (at, "a cluster would find Redis ready; the test did not wait for its probes".into());
-        }
+        longest(&outages_of_run(self, run)).cloned()
     }
 
     /// Notes the longest outage, and the longest time of which writes are lost.
     pub(in crate::scenario::steps) fn note_outage(&mut self, run: &Run, comparison: &Comparison) {
-        let outages = self.outages(run);
+        let outages = outages_of_run(self, run);
         let Some(outage) = longest(&outages) else { return };
         let lost = longest_loss(&outages, comparison, &self.stage.evidence().clock()).unwrap_or_default();
         let bound = if outage.recovered { "" } else { "over " };
         self.stage.note(format!("RTO {bound}{} ms; RPO {} ms", outage.span.time().as_millis(), lost.time().as_millis()));
-    }
-
-    /// A time of the observation as time since the whole run began.
-    fn time_of(&self, run: &Run, at_ms: u64) -> Duration {
-        run.began.duration_since(self.stage.evidence().clock().began()).unwrap_or_default() + Duration::from_millis(at_ms)
     }
 
     /// When each fault began, by the clock of agents.
@@ -89,6 +62,33 @@ impl World {
         let faults = self.fault.events.iter().filter(|event| event.kind == EventKind::Fault);
         faults.map(|event| u64::try_from((began(&self.stage.evidence().clock()) + event.at).as_nanos()).unwrap_or(u64::MAX)).collect()
     }
+}
+
+/// The outage of each fault that interrupted the clients, once they have stopped.
+pub(in crate::scenario::steps) fn outages_of_run(world: &World, run: &Run) -> Vec<Outage> {
+    let faults: Vec<u64> = world.faults_unix_ns().into_iter().map(|fault| run.at_ms(fault)).chain([u64::MAX]).collect();
+    let outages = faults.windows(2).filter_map(|pair| run.observation.borrow().outage(&(pair[0]..pair[1])));
+    outages
+        .filter(|outage| outage.down_ms > 0 || outage.is_open)
+        .map(|outage| {
+            let from = time_of(world, run, outage.from_ms);
+            Outage { span: Span { from, until: from + Duration::from_millis(outage.down_ms) }, recovered: !outage.is_open }
+        })
+        .collect()
+}
+
+/// Keeps the outages for the history. If the run skipped a probe's delay, the pod counts as ready only after it.
+pub(super) fn record_outages(world: &mut World, run: &Run) {
+    world.engine.outages = outages_of_run(world, run);
+    let Some(at) = run.observation.borrow().skipped_until_ms.map(|due_ms| time_of(world, run, due_ms)) else { return };
+    if let Some(ready) = world.fault.events.iter_mut().rfind(|event| event.kind == EventKind::Ready && event.at < at) {
+        (ready.at, ready.what) = (at, "a cluster would find Redis ready; the test did not wait for its probes".into());
+    }
+}
+
+/// A time of the observation as time since the whole run began.
+fn time_of(world: &World, run: &Run, at_ms: u64) -> Duration {
+    run.began.duration_since(world.stage.evidence().clock().began()).unwrap_or_default() + Duration::from_millis(at_ms)
 }
 
 /// When the run began, since the epoch.

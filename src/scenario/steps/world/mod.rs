@@ -15,6 +15,7 @@ use crate::{
             data::Data,
             failure::{Failure, Step},
             faults::Timeline,
+            own,
             recommendations::Recommendations,
             stage::Stage,
             survival::Engine,
@@ -123,9 +124,9 @@ impl World {
 
     /// Ends what the scenario itself does, and gathers what the target knows.
     pub async fn gather(&mut self) {
-        self.end_own_code().await;
+        own::end_own_code(self).await;
         if let Some(run) = self.engine.stop(self.stage.evidence()).await {
-            self.record_outages(&run);
+            history::record_outages(self, &run);
         }
         self.stage.gather().await;
     }

@@ -3,7 +3,11 @@
 use crate::{
     base::wait::{Look, Until},
     manifest::{Object, Place, roles},
-    scenario::steps::{Failure, Step, World, stage::obstacles},
+    scenario::steps::{
+        Failure, Step, World,
+        stage::obstacles,
+        survival::{deploy, diagnose, judge},
+    },
     survival::{
         Event,
         observation::Settling,
@@ -66,14 +70,14 @@ impl World {
     pub(in crate::scenario::steps) async fn run(&mut self) -> Step<Rc<Run>> {
         let Some(mut run) = self.engine.run.clone() else {
             let limit = if self.stage.case.tests_one_redis() { None } else { Some(self.stage.start_limit()?) };
-            return Box::pin(self.start(limit)).await;
+            return Box::pin(start(self, limit)).await;
         };
         // An upgrade changes the manifests itself.
         let is_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?) || self.stage.case.injected().any(Event::changes_manifests);
         let (plan, client) = if is_current && self.data.has_client(&run.deployment.client) {
             (None, None)
         } else {
-            (if is_current { None } else { Some(self.plan()?) }, Some(self.client().await?))
+            (if is_current { None } else { Some(deploy::plan(self)?) }, Some(self.client().await?))
         };
         self.engine.run = None;
         // Within a step that holds the run, nothing changes it.
@@ -85,65 +89,12 @@ impl World {
         Ok(reloaded.map(|()| run)?)
     }
 
-    /// `limit` is how long the pods may take; without it, as long as their manifests allow.
-    async fn start(&mut self, limit: Option<Duration>) -> Step<Rc<Run>> {
-        self.stage.has_images_for_redis()?;
-        let plan = self.plan()?;
-        let mut servers = peers(&plan.roles, &plan.redis).into_iter().filter_map(|(server, _)| plan.set.get(&server.id.workload));
-        if let Some((place, reason)) = servers.find_map(Object::obstacle) {
-            return Err(Failure::skipped(reason).standing_at([place]));
-        }
-        let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
-        let (missing_tool, target, client) = (self.stage.missing_tool(workloads).await?, self.stage.target().await?, self.client().await?);
-        let run = tokio::select! {
-            run = Box::pin(Run::start(plan, target, client, limit)) => Rc::new(run?),
-            missing = missing_tool => return Err(missing?),
-        };
-        if limit.is_none() {
-            self.explain_crashes(&run).await?;
-            if !run.is_writable() {
-                Box::pin(self.judge(&run)).await?;
-                return Err(Failure::broken(format!("no master accepts writes: {}", run.view())));
-            }
-        } else if !run.is_writable() {
-            let before = run.observation.borrow().before.clone();
-            return Err(self.unhealthy(&run, &run.readiness(), before).await);
-        }
-        Ok(Rc::clone(self.engine.run.insert(run)))
-    }
-
     /// Waits until every Redis pod is ready and Redis answers through its Service; by default for as long as the manifests allow.
     pub(crate) async fn redis_becomes_ready(&mut self, limit: Option<Duration>) -> Step {
         if self.engine.run.is_some() {
-            return self.await_ready(limit).await;
+            return await_ready(self, limit).await;
         }
-        Box::pin(self.first_start_by(async move |world: &mut Self| world.await_ready(limit).await)).await
-    }
-
-    async fn await_ready(&mut self, limit: Option<Duration>) -> Step {
-        let (began, limit) = (Instant::now(), limit.map_or_else(|| self.stage.start_limit(), Ok)?);
-        let run = if self.engine.run.is_some() { self.run().await? } else { Box::pin(self.start(Some(limit))).await? };
-        let settling = run.await_goal(Goal::Ready, Some(limit.saturating_sub(began.elapsed()))).await?;
-        if !settling.problems.is_empty() {
-            return Err(self.unhealthy(&run, &run.readiness(), settling).await);
-        }
-        self.sidecars_run(&run).await?;
-        self.service_answers(&run, limit.saturating_sub(began.elapsed())).await
-    }
-
-    /// Fails if another container keeps a pod out of its Services.
-    async fn sidecars_run(&mut self, run: &Run) -> Step {
-        if run.view().members.iter().all(|member| member.blocked_sidecar.is_none()) {
-            return Ok(());
-        }
-        run.await_sidecars().await?;
-        for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
-            let workload = &run.deployment.server(member)?.role.id.workload;
-            if let Some(without) = member.blocked_sidecar.as_ref().and_then(|name| run.plan.applied.left_out(workload, name)) {
-                return Err(obstacles::missing_image(without, &without.container));
-            }
-        }
-        self.explain_crashes(run).await?.map_or(Ok(()), Err)
+        Box::pin(self.first_start_by(async move |world: &mut Self| await_ready(world, limit).await)).await
     }
 
     /// A Service follows its ready pods a moment later.
@@ -166,7 +117,7 @@ impl World {
         if !run.has_faults() && matches!(run.view().topology(), Topology::Sentinel | Topology::Cluster) {
             let settling = run.await_steady_state().await?;
             if !settling.problems.is_empty() {
-                return Err(self.unhealthy(&run, "the deployment is not healthy before any fault", settling).await.blocked());
+                return Err(diagnose::unhealthy(self, &run, "the deployment is not healthy before any fault", settling).await.blocked());
             }
         }
         Ok(run)
@@ -174,7 +125,7 @@ impl World {
 
     /// Fails with the findings for the problems that a wait ended with.
     pub(in crate::scenario::steps) async fn is_settled(&mut self, run: &Run, what: &str, settling: Settling) -> Step {
-        if settling.problems.is_empty() { Ok(()) } else { Err(self.unhealthy(run, what, settling).await) }
+        if settling.problems.is_empty() { Ok(()) } else { Err(diagnose::unhealthy(self, run, what, settling).await) }
     }
 
     /// The address and login of the master, in this database.
@@ -208,21 +159,74 @@ impl World {
 
     /// Every Redis. Fails if one is missing, because nothing would be proven of it.
     pub(in crate::scenario::steps) async fn every_redis(&mut self) -> Step<Vec<Instance>> {
-        self.instances(false).await
+        instances(self, false).await
     }
 
     pub(in crate::scenario::steps) async fn every_sentinel(&mut self) -> Step<Vec<Instance>> {
-        self.instances(true).await
+        instances(self, true).await
     }
+}
 
-    async fn instances(&mut self, are_sentinels: bool) -> Step<Vec<Instance>> {
-        let run = self.run().await?;
-        let mut members = run.poll().await?.members;
-        members.retain(|member| member.is_sentinel == are_sentinels && !member.terminating && !member.ip.is_empty());
-        let (wanted, what) = (run.expected_pods(are_sentinels), if are_sentinels { "Sentinels" } else { "Redis" });
-        if members.len() != wanted {
-            return Err(Failure::broken(format!("{} of {wanted} {what} are running", members.len())));
-        }
-        members.iter().map(|member| Instance::of(&run, member)).collect()
+/// `limit` is how long the pods may take; without it, as long as their manifests allow.
+async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
+    world.stage.has_images_for_redis()?;
+    let plan = deploy::plan(world)?;
+    let mut servers = peers(&plan.roles, &plan.redis).into_iter().filter_map(|(server, _)| plan.set.get(&server.id.workload));
+    if let Some((place, reason)) = servers.find_map(Object::obstacle) {
+        return Err(Failure::skipped(reason).standing_at([place]));
     }
+    let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
+    let (missing_tool, target, client) = (world.stage.missing_tool(workloads).await?, world.stage.target().await?, world.client().await?);
+    let run = tokio::select! {
+        run = Box::pin(Run::start(plan, target, client, limit)) => Rc::new(run?),
+        missing = missing_tool => return Err(missing?),
+    };
+    if limit.is_none() {
+        judge::explain_crashes(world, &run).await?;
+        if !run.is_writable() {
+            Box::pin(judge::judge(world, &run)).await?;
+            return Err(Failure::broken(format!("no master accepts writes: {}", run.view())));
+        }
+    } else if !run.is_writable() {
+        let before = run.observation.borrow().before.clone();
+        return Err(diagnose::unhealthy(world, &run, &run.readiness(), before).await);
+    }
+    Ok(Rc::clone(world.engine.run.insert(run)))
+}
+
+async fn await_ready(world: &mut World, limit: Option<Duration>) -> Step {
+    let (began, limit) = (Instant::now(), limit.map_or_else(|| world.stage.start_limit(), Ok)?);
+    let run = if world.engine.run.is_some() { world.run().await? } else { Box::pin(start(world, Some(limit))).await? };
+    let settling = run.await_goal(Goal::Ready, Some(limit.saturating_sub(began.elapsed()))).await?;
+    if !settling.problems.is_empty() {
+        return Err(diagnose::unhealthy(world, &run, &run.readiness(), settling).await);
+    }
+    sidecars_run(world, &run).await?;
+    world.service_answers(&run, limit.saturating_sub(began.elapsed())).await
+}
+
+/// Fails if another container keeps a pod out of its Services.
+async fn sidecars_run(world: &mut World, run: &Run) -> Step {
+    if run.view().members.iter().all(|member| member.blocked_sidecar.is_none()) {
+        return Ok(());
+    }
+    run.await_sidecars().await?;
+    for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
+        let workload = &run.deployment.server(member)?.role.id.workload;
+        if let Some(without) = member.blocked_sidecar.as_ref().and_then(|name| run.plan.applied.left_out(workload, name)) {
+            return Err(obstacles::missing_image(without, &without.container));
+        }
+    }
+    judge::explain_crashes(world, run).await?.map_or(Ok(()), Err)
+}
+
+async fn instances(world: &mut World, are_sentinels: bool) -> Step<Vec<Instance>> {
+    let run = world.run().await?;
+    let mut members = run.poll().await?.members;
+    members.retain(|member| member.is_sentinel == are_sentinels && !member.terminating && !member.ip.is_empty());
+    let (wanted, what) = (run.expected_pods(are_sentinels), if are_sentinels { "Sentinels" } else { "Redis" });
+    if members.len() != wanted {
+        return Err(Failure::broken(format!("{} of {wanted} {what} are running", members.len())));
+    }
+    members.iter().map(|member| Instance::of(&run, member)).collect()
 }

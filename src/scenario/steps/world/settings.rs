@@ -45,7 +45,7 @@ impl World {
     pub(in crate::scenario::steps) async fn setting_of(&mut self, instance: &Instance, name: &str) -> Step<Option<String>> {
         let unknown = |why: &str| format!("the value of {name} is unknown{why}");
         if instance.is_sentinel {
-            return self.setting_of_sentinel(instance, name).await.map_err(|failure| failure.undecided_if(Some(unknown(""))));
+            return setting_of_sentinel(self, instance, name).await.map_err(|failure| failure.undecided_if(Some(unknown(""))));
         }
         let reply = self.reply(&instance.endpoint, &["CONFIG", "GET", name]).await;
         let refusal = match reply.map_err(|failure| failure.undecided_if(Some(unknown(""))))?.answer {
@@ -59,40 +59,40 @@ impl World {
         {
             return Ok(Some(if field.ends_with("_enabled") { if value == "1" { "yes" } else { "no" } } else { value }.to_owned()));
         }
-        let written = self.written_setting(&instance.server, name);
+        let written = written_setting(self, &instance.server, name);
         let value = written.map_err(|why| Failure::broken(unknown(&format!(", since CONFIG GET is refused and {why}: {refusal}"))))?;
         self.stage.note(format!("CONFIG GET is refused, so {name} was read from the manifests"));
         Ok(Some(value))
     }
+}
 
-    /// As `CONFIG GET` would give it.
-    fn written_setting(&self, server: &roles::Server, name: &str) -> Result<String, String> {
-        let config = &server.config;
-        if let Some(unknown) = config.unknown(name) {
-            return Err(unknown.why);
-        }
-        let roles = self.stage.roles().map_err(|failure| failure.to_string())?;
-        let value = match name {
-            "save" => Some(config.saves().iter().map(|(seconds, changes)| format!("{seconds} {changes}")).collect::<Vec<_>>().join(" ")),
-            "dir" => roles.redis.iter().find(|redis| redis.server.id == server.id).map(|redis| redis.data.dir.clone()),
-            "maxmemory" => config.bytes(name).map(|bytes| bytes.to_string()),
-            _ => config.setting(name).map(|setting| setting.values.join(" ")),
-        };
-        let default = || DEFAULTS.iter().find(|(setting, _)| *setting == name).map(|(_, value)| (*value).to_owned());
-        value.or_else(default).ok_or_else(|| "the manifests do not set it".to_owned())
+/// As `CONFIG GET` would give it.
+fn written_setting(world: &World, server: &roles::Server, name: &str) -> Result<String, String> {
+    let config = &server.config;
+    if let Some(unknown) = config.unknown(name) {
+        return Err(unknown.why);
     }
+    let roles = world.stage.roles().map_err(|failure| failure.to_string())?;
+    let value = match name {
+        "save" => Some(config.saves().iter().map(|(seconds, changes)| format!("{seconds} {changes}")).collect::<Vec<_>>().join(" ")),
+        "dir" => roles.redis.iter().find(|redis| redis.server.id == server.id).map(|redis| redis.data.dir.clone()),
+        "maxmemory" => config.bytes(name).map(|bytes| bytes.to_string()),
+        _ => config.setting(name).map(|setting| setting.values.join(" ")),
+    };
+    let default = || DEFAULTS.iter().find(|(setting, _)| *setting == name).map(|(_, value)| (*value).to_owned());
+    value.or_else(default).ok_or_else(|| "the manifests do not set it".to_owned())
+}
 
-    /// A setting of the master that it watches, such as `quorum`, or else one of its own.
-    async fn setting_of_sentinel(&mut self, instance: &Instance, name: &str) -> Step<Option<String>> {
-        let masters = self.command(&instance.endpoint, &["SENTINEL", "MASTERS"]).await?;
-        let of_master = |master: &Value| master.as_array()?.chunks_exact(2).find(|pair| pair[0] == name)?[1].as_str().map(str::to_owned);
-        let mut values: Vec<String> = masters.as_array().into_iter().flatten().filter_map(of_master).collect();
-        values.dedup();
-        match values.len() {
-            0 => only_value(&self.command(&instance.endpoint, &["SENTINEL", "CONFIG", "GET", name]).await?, name),
-            1 => Ok(values.pop()),
-            _ => Err(Failure::broken(format!("{name} differs between the masters of {}; send \"SENTINEL MASTER NAME\"", instance.name))),
-        }
+/// A setting of the master that it watches, such as `quorum`, or else one of its own.
+async fn setting_of_sentinel(world: &mut World, instance: &Instance, name: &str) -> Step<Option<String>> {
+    let masters = world.command(&instance.endpoint, &["SENTINEL", "MASTERS"]).await?;
+    let of_master = |master: &Value| master.as_array()?.chunks_exact(2).find(|pair| pair[0] == name)?[1].as_str().map(str::to_owned);
+    let mut values: Vec<String> = masters.as_array().into_iter().flatten().filter_map(of_master).collect();
+    values.dedup();
+    match values.len() {
+        0 => only_value(&world.command(&instance.endpoint, &["SENTINEL", "CONFIG", "GET", name]).await?, name),
+        1 => Ok(values.pop()),
+        _ => Err(Failure::broken(format!("{name} differs between the masters of {}; send \"SENTINEL MASTER NAME\"", instance.name))),
     }
 }
 

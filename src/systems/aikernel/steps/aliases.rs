@@ -1,7 +1,7 @@
 //! Steps of the vocabulary, with the key prefix of the cache.
 
 use crate::{
-    scenario::steps::{Step, World},
+    scenario::steps::{Step, World, data},
     survival::{run, traffic::Kind},
 };
 use cucumber::given;
@@ -11,11 +11,11 @@ const CACHE: run::Data = run::Data { kind: Kind::Strings, keys: &[(0, "aikernel_
 /// Same as `clients have written keys`, with names that begin with `aikernel_`.
 #[given("clients have written to the cache")]
 async fn clients_have_written_to_the_cache(world: &mut World) -> Step {
-    world.write(CACHE).await
+    data::write_data(world, CACHE).await
 }
 
 /// Same as `clients keep writing keys`, with names that begin with `aikernel_`.
 #[given("clients keep writing to the cache")]
 async fn clients_keep_writing_to_the_cache(world: &mut World) -> Step {
-    world.keep_writing(CACHE).await
+    data::keep_writing(world, CACHE).await
 }

@@ -1,7 +1,7 @@
 //! Steps about the rewrite of the append-only file.
 
 use crate::{
-    scenario::steps::{Premise, Step, World},
+    scenario::steps::{Premise, Step, World, data, redis::await_info},
     survival::traffic::Load,
 };
 use cucumber::{then, when};
@@ -20,7 +20,7 @@ struct HasGrown(bool);
 #[when("the same keys are overwritten again and again")]
 async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
     for _ in 0..TIMES {
-        world.load(0, Load::set("aikernel_{}", 0..KEYS, VALUE), KEYS).await?;
+        data::load(world, 0, Load::set("aikernel_{}", 0..KEYS, VALUE), KEYS).await?;
     }
     world.state.get_mut::<HasGrown>().0 = true;
     Ok(())
@@ -37,6 +37,6 @@ async fn the_file_is_rewritten(world: &mut World) -> Step {
     // What is written during the first rewrite, which begins at 64 MB, may be there still: less than a second one is worth.
     let most = written * 3 / 4;
     let what = format!("an append-only file of at most {most} of the {written} bytes that were written");
-    let rewritten = world.await_info(Duration::from_secs(20), &what, "aof_current_size", |size| size <= most).await;
+    let rewritten = await_info(world, Duration::from_secs(20), &what, "aof_current_size", |size| size <= most).await;
     rewritten.map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["auto-aof-rewrite-percentage"])))
 }

@@ -1,7 +1,7 @@
 //! Steps that write the keys of tenants without a server.
 
 use crate::{
-    scenario::steps::{Step, World},
+    scenario::steps::{Step, World, data},
     survival::{run, traffic::Kind},
 };
 use cucumber::given;
@@ -13,11 +13,11 @@ const TENANTS: run::Data =
 /// Writes 300 keys as MCP servers do and records them, so that a later step can check what is left.
 #[given("clients have written tenants to databases 0, 1 and 2")]
 async fn clients_have_written_tenants(world: &mut World) -> Step {
-    world.write(TENANTS).await
+    data::write_data(world, TENANTS).await
 }
 
 /// Writes 200 keys per second as MCP servers do, in the background, so that later steps can measure an outage.
 #[given("tenants keep registering")]
 async fn tenants_keep_registering(world: &mut World) -> Step {
-    world.keep_writing(TENANTS).await
+    data::keep_writing(world, TENANTS).await
 }

@@ -105,34 +105,24 @@ fn stated_next(text: &str) -> Option<(u64, u64)> {
     })
 }
 
-impl World {
-    /// The database that a reader of the page would take next. Neither the page nor a server may have it.
-    async fn next_database(&mut self, name: &str) -> Step<(u64, Place)> {
-        let (path, text) = self.stage.tree_file(name).await?;
-        let page = Document::parse(&text, &path);
-        let table = page.tables.iter().find_map(|table| Some((table, column(table, DATABASE)?)));
-        let is_assigned = |row: &&Row| !words(&row.cells.join(" ")).iter().any(|word| UNASSIGNED.contains(&word.as_str()));
-        let listed: Vec<u64> = table
-            .iter()
-            .flat_map(|(table, index)| table.rows.iter().filter(is_assigned).filter_map(|row| number(row.cell(*index))))
-            .collect();
-        let (next, place) = match (stated_next(&text), table) {
-            (Some((next, line)), _) => (next, Place { line, ..Place::of_file(&path) }),
-            (None, Some((table, _))) => (listed.iter().max().map_or(0, |last| last + 1), table.place.clone()),
-            (None, None) => return Err(Failure::skipped(format!("{} has no table of database numbers", path.display()))),
-        };
-        let user = self
-            .stage
-            .databases()?
-            .into_iter()
-            .find(|server| server.database == Some(next))
-            .map(|server| server.workload.key().to_string());
-        match user.or_else(|| listed.contains(&next).then(|| "a row of the table".to_owned())) {
-            Some(user) => {
-                Err(Failure::violated_at(place, format!("by this page the next available database is {next}, but {user} has it")))
-            }
-            None => Ok((next, place)),
-        }
+/// The database that a reader of the page would take next. Neither the page nor a server may have it.
+async fn next_database(world: &mut World, name: &str) -> Step<(u64, Place)> {
+    let (path, text) = world.stage.tree_file(name).await?;
+    let page = Document::parse(&text, &path);
+    let table = page.tables.iter().find_map(|table| Some((table, column(table, DATABASE)?)));
+    let is_assigned = |row: &&Row| !words(&row.cells.join(" ")).iter().any(|word| UNASSIGNED.contains(&word.as_str()));
+    let listed: Vec<u64> =
+        table.iter().flat_map(|(table, index)| table.rows.iter().filter(is_assigned).filter_map(|row| number(row.cell(*index)))).collect();
+    let (next, place) = match (stated_next(&text), table) {
+        (Some((next, line)), _) => (next, Place { line, ..Place::of_file(&path) }),
+        (None, Some((table, _))) => (listed.iter().max().map_or(0, |last| last + 1), table.place.clone()),
+        (None, None) => return Err(Failure::skipped(format!("{} has no table of database numbers", path.display()))),
+    };
+    let user =
+        world.stage.databases()?.into_iter().find(|server| server.database == Some(next)).map(|server| server.workload.key().to_string());
+    match user.or_else(|| listed.contains(&next).then(|| "a row of the table".to_owned())) {
+        Some(user) => Err(Failure::violated_at(place, format!("by this page the next available database is {next}, but {user} has it"))),
+        None => Ok((next, place)),
     }
 }
 
@@ -151,14 +141,14 @@ async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) 
 /// Fix: Name a number in {1} that no server uses.
 #[then(expr = "the next available database in {string} is not in use")]
 async fn the_next_available_is_not_in_use(world: &mut World, name: String) -> Step {
-    world.next_database(&name).await.map(drop)
+    next_database(world, &name).await.map(drop)
 }
 
 /// This Markdown file must name this number as the next free database, and no server may use it yet.
 /// Fix: Name {2} as the next database in {1}.
 #[then(expr = "the next available database in {string} is {int}")]
 async fn the_next_available_is(world: &mut World, name: String, expected: u64) -> Step {
-    match world.next_database(&name).await? {
+    match next_database(world, &name).await? {
         (next, _) if next == expected => Ok(()),
         (next, place) => Err(Failure::violated_at(place, format!("the next is said to be {next}, where the document says {expected}"))),
     }

@@ -5,6 +5,7 @@ use crate::{
     base::wait::{Look, Until, pause},
     scenario::steps::{Failure, Step, World},
     survival::traffic::Limits,
+    systems::aikernel::steps::cache::cache_clients,
 };
 use cucumber::{given, then};
 use futures::future::try_join_all;
@@ -30,7 +31,7 @@ async fn seen(services: &[Service]) -> Step<Vec<Seen>> {
 /// Makes the cache clients change and read values in the background. Later steps check how soon each change is seen.
 #[given("cached items keep changing while every client reads them")]
 async fn cached_items_keep_changing(world: &mut World) -> Step {
-    let services = world.services().await?;
+    let services = cache_clients(world).await?;
     let of = services.len();
     for (number, service) in services.iter().enumerate() {
         service.request("POST", &format!("/watch/{number}/{of}"), Limits::PATIENT).await?.map_err(Failure::broken)?;
@@ -42,7 +43,7 @@ async fn cached_items_keep_changing(world: &mut World) -> Step {
 /// Fix: List every Redis pod, or the Sentinels, in the connection string of each client.
 #[then("every client reads from the cache again")]
 async fn every_client_reads_again(world: &mut World) -> Step {
-    let services = world.services().await?;
+    let services = cache_clients(world).await?;
     let before = seen(&services).await?;
     let places = world.stage.containers_of_services()?.into_iter().map(|id| id.place);
     Until::within(world.stage.default_timeout())
@@ -62,7 +63,7 @@ async fn every_client_reads_again(world: &mut World) -> Step {
 /// Fix: Let the client delete the cached entry whenever it changes the original.
 #[then(expr = "every client sees each change within {int} seconds")]
 async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step {
-    let services = world.services().await?;
+    let services = cache_clients(world).await?;
     // Each thing has changed by then, and changes are seen or late.
     let limit = Duration::from_secs(seconds);
     pause(limit * 3).await;

@@ -4,6 +4,7 @@ use super::{Service, Status, Use};
 use crate::{
     scenario::steps::{Failure, Step, World, redis::memory::figure},
     survival::traffic::Limits,
+    systems::aikernel::steps::cache::cache_clients,
 };
 use cucumber::{then, when};
 use futures::future::try_join_all;
@@ -51,7 +52,7 @@ async fn share(services: &[Service], path: &str) -> Step<Tally> {
 /// Makes the clients request more items than the cache can hold, some of them far more often than others.
 #[when("clients request more items than the cache can hold")]
 async fn clients_ask_for_more(world: &mut World) -> Step {
-    let services = world.services().await?;
+    let services = cache_clients(world).await?;
     let filled = share(&services, "/workload/fill").await?;
     if filled.not > 0 {
         return Err(Failure::broken(format!("Redis did not take {} of {} writes", filled.not, filled.resources)));

@@ -4,6 +4,7 @@ use super::{Thing, Use};
 use crate::{
     scenario::steps::{Failure, Step, World, phrase::rows},
     survival::traffic::{Answer, Bytes, Value},
+    systems::aikernel::steps::cache::cache_clients,
 };
 use cucumber::{gherkin, then, when};
 use std::time::{Duration, Instant};
@@ -44,7 +45,7 @@ fn kept(world: &World) -> Step<&Kept> {
 /// Makes the clients load 8 items of each kind, from resources to relationships, and store them in Redis.
 #[when("clients have requested items of every kind")]
 async fn clients_have_asked(world: &mut World) -> Step {
-    let services = world.services().await?;
+    let services = cache_clients(world).await?;
     let (began, mut things) = (Instant::now(), Vec::new());
     for (_, kind, _) in KINDS {
         for id in 0..OF_EACH {
@@ -113,7 +114,7 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
 /// Fix: Compress every text above {1} bytes: `EnableCompression` or `CompressionThresholdBytes` prevents it.
 #[then(expr = "values of up to {int} bytes are stored as plain text, and longer ones are compressed")]
 async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
-    let (endpoint, client, services) = (world.endpoint(0).await?, world.client().await?, world.services().await?);
+    let (endpoint, client, services) = (world.endpoint(0).await?, world.client().await?, cache_clients(world).await?);
     let things = kept(world)?.things.clone();
     let place = world.stage.place_of_service_setting("CompressionThresholdBytes");
     let (mut plain, mut saved, mut long) = (0, 0, 0);

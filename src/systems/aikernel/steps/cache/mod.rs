@@ -150,30 +150,25 @@ impl Stage {
     }
 }
 
-impl World {
-    /// Every pod that uses the cache, ready.
-    async fn services(&mut self) -> Step<Vec<Service>> {
-        let (containers, set, client) = (self.stage.containers_of_services()?, self.stage.set()?, self.client().await?);
-        let mut all = Vec::new();
-        for id in containers {
-            let workload = set.get(&id.workload).and_then(Workload::of);
-            let workload = workload.ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
-            let port = workload
-                .containers()
-                .filter(|container| container.name() == id.name)
-                .find_map(|container| container.ports().first().copied());
-            let port =
-                port.ok_or_else(|| Failure::skipped(format!("{} has no port through which a scenario could drive it", id.workload)))?;
-            let runs = |pod: &Value| has_not_ended(pod).map(|()| true).map_err(|failure| failure.pointing_to(Some(id.place.clone())));
-            let pods = self.stage.ready_pods(&id.workload, runs).await?;
-            all.extend(pods.iter().map(|pod| Service {
-                pod: key_of(pod),
-                url: format!("http://{}:{port}", pod["status"]["podIP"].as_str().unwrap_or_default()),
-                client: Arc::clone(&client),
-            }));
-        }
-        Ok(all)
+/// Every pod that uses the cache, ready.
+async fn cache_clients(world: &mut World) -> Step<Vec<Service>> {
+    let (containers, set, client) = (world.stage.containers_of_services()?, world.stage.set()?, world.client().await?);
+    let mut all = Vec::new();
+    for id in containers {
+        let workload = set.get(&id.workload).and_then(Workload::of);
+        let workload = workload.ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
+        let port =
+            workload.containers().filter(|container| container.name() == id.name).find_map(|container| container.ports().first().copied());
+        let port = port.ok_or_else(|| Failure::skipped(format!("{} has no port through which a scenario could drive it", id.workload)))?;
+        let runs = |pod: &Value| has_not_ended(pod).map(|()| true).map_err(|failure| failure.pointing_to(Some(id.place.clone())));
+        let pods = world.stage.ready_pods(&id.workload, runs).await?;
+        all.extend(pods.iter().map(|pod| Service {
+            pod: key_of(pod),
+            url: format!("http://{}:{port}", pod["status"]["podIP"].as_str().unwrap_or_default()),
+            client: Arc::clone(&client),
+        }));
     }
+    Ok(all)
 }
 
 /// Waits until every workload that is configured for this Redis says that it is connected to it.
@@ -181,7 +176,7 @@ impl World {
 #[given("every client uses the cache")]
 #[then("every client uses the cache")]
 async fn every_client_uses_the_cache(world: &mut World) -> Step {
-    for service in world.services().await? {
+    for service in cache_clients(world).await? {
         service.wait_until(world.stage.default_timeout(), "use Redis", |status| status.is_used).await?;
     }
     Ok(())

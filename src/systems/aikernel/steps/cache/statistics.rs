@@ -9,7 +9,7 @@ use crate::{
         steps::{Failure, Step, World},
     },
     survival::traffic::Limits,
-    systems::aikernel::METRICS,
+    systems::aikernel::{METRICS, steps::cache::cache_clients},
 };
 use cucumber::then;
 use futures::future::try_join_all;
@@ -76,7 +76,7 @@ async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step
 /// Fix: Set `PublishIntervalSeconds` to {1}.
 #[then(expr = "the clients publish their statistics every {int} seconds")]
 async fn statistics_are_published_every(world: &mut World, seconds: u32) -> Step {
-    let (services, place) = (world.services().await?, world.stage.place_of_service_setting("PublishIntervalSeconds"));
+    let (services, place) = (cache_clients(world).await?, world.stage.place_of_service_setting("PublishIntervalSeconds"));
     let times = try_join_all(services.iter().map(|service| interval(service, seconds, place.clone()))).await?;
     let times: Vec<String> = times.iter().map(|time| format!("{time:.1}")).collect();
     world.stage.note(format!("{} clients publish their statistics after {} s", times.len(), times.join(", ")));

@@ -5,6 +5,7 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{Failure, Step, World},
     survival::run::{FaultKind, Run},
+    systems::aikernel::steps::cache::cache_clients,
 };
 use cucumber::{then, when};
 use futures::future::try_join_all;
@@ -35,7 +36,7 @@ async fn redis_is_started_too(world: &mut World) -> Step {
 #[then(expr = "each client answers without Redis after {int} connection attempts")]
 async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
     let place = world.stage.place_of_service_setting("ConnectRetry");
-    let (services, target) = (world.services().await?, world.stage.target().await?);
+    let (services, target) = (cache_clients(world).await?, world.stage.target().await?);
     let mut failures = Vec::new();
     for service in services {
         let status = service.wait_until(world.stage.default_timeout(), "go on without Redis", |status| status.gave_up_after > 0).await;
@@ -70,7 +71,7 @@ async fn every_redis_is_frozen(world: &mut World) -> Step {
 /// Fix: Set `SyncTimeout` and `ConnectTimeout` to {1}.
 #[then(expr = "each client waits {int} ms for an answer, and as long for a connection")]
 async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
-    let services = world.services().await?;
+    let services = cache_clients(world).await?;
     let waits = services.iter().map(|service| waits_of(service, wanted));
     let waits = try_join_all(waits).await?;
     let mut failures = Vec::new();

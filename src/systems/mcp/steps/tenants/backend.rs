@@ -159,19 +159,17 @@ impl Stage {
     }
 }
 
-impl World {
-    /// The values for a tenant, whose backend runs from now on. Tenants with the same text share one.
-    pub(super) async fn tenant_values(&mut self, server: &Server, tenant: &str, text: Option<&str>) -> Step<Values> {
-        let chosen = self.state.get::<Register>().texts.get(&server.tenant_key(tenant)).map(String::as_str);
-        let text = marker(server.kind, chosen.or(text).unwrap_or(DEFAULT_TEXT));
-        let key = (server.name.clone(), text.clone());
-        let host = match self.state.get::<Register>().backends.get(&key) {
-            Some(host) => host.clone(),
-            None => self.stage.start_backend(server.kind, &text).await?,
-        };
-        self.state.get_mut::<Register>().backends.insert(key, host.clone());
-        Ok(Values { kind: server.kind, tenant: tenant.to_owned(), host, text })
-    }
+/// The values for a tenant, whose backend runs from now on. Tenants with the same text share one.
+pub(super) async fn tenant_values(world: &mut World, server: &Server, tenant: &str, text: Option<&str>) -> Step<Values> {
+    let chosen = world.state.get::<Register>().texts.get(&server.tenant_key(tenant)).map(String::as_str);
+    let text = marker(server.kind, chosen.or(text).unwrap_or(DEFAULT_TEXT));
+    let key = (server.name.clone(), text.clone());
+    let host = match world.state.get::<Register>().backends.get(&key) {
+        Some(host) => host.clone(),
+        None => world.stage.start_backend(server.kind, &text).await?,
+    };
+    world.state.get_mut::<Register>().backends.insert(key, host.clone());
+    Ok(Values { kind: server.kind, tenant: tenant.to_owned(), host, text })
 }
 
 /// Names the table in the real PostgreSQL that is started when this tenant is registered.

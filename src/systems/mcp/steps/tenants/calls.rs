@@ -11,6 +11,7 @@ use crate::{
     base::wait::{Look, Until},
     scenario::steps::{Failure, Step, World},
     survival::traffic::{Called, HttpRequest},
+    systems::mcp::steps::tenants::server,
 };
 use cucumber::{gherkin, then, when};
 use std::time::Duration;
@@ -18,36 +19,34 @@ use std::time::Duration;
 /// A warning is in the log by then.
 const LOG_DELAY: Duration = Duration::from_secs(10);
 
-impl World {
-    /// Calls a tool once. Only the attempt to open a session is repeated.
-    pub(super) async fn invoke(&mut self, server: &Server, invocation: &Invocation, values: &Values) -> Step<Called> {
-        let (client, tool) = (self.client().await?, &invocation.tool);
-        let answer = Until::within(self.stage.default_timeout()).met::<_, Failure, _>(format!("{server} to answer {tool}"), || async {
-            Ok(match client.call_tool_at(&server.endpoint, tool, values.fill(&invocation.arguments).into()).await? {
-                Called::Unreached(reason) => Look::NotYet(reason),
-                answer => Look::Ready(interpret(answer)),
-            })
-        });
-        let answer = self.stage.while_these_start(std::slice::from_ref(&server.workload), answer).await?;
-        let call = serde_json::json!({ "server": server.name, "tool": tool, "tenant": values.tenant, "answer": answer.to_string() });
-        self.stage.evidence().timeline("tool", call);
-        Ok(answer)
-    }
-
-    /// Calls the tool that works only for a known tenant. The call does not say where the tenant's backend is.
-    pub(super) async fn call_for(&mut self, server: &Server, tenant: &str) -> Step<Called> {
-        self.invoke(server, &server.invocation(Purpose::Call)?, &Values::unreachable(server.kind, tenant)).await
-    }
-
-    /// The inner error says what the server answers instead of its earlier answer.
-    pub(super) async fn works_as_before(&mut self, server: &Server, tenant: &str) -> Step<Result<(), String>> {
-        let expected = self.registered_tenant(server, tenant)?.expected;
-        Ok(match self.call_for(server, tenant).await? {
-            Called::Done(answer) if expected.is_met_by(&answer) => Ok(()),
-            Called::Done(answer) => Err(format!("it gives another answer than before: {answer}")),
-            other => Err(other.to_string()),
+/// Calls a tool once. Only the attempt to open a session is repeated.
+pub(super) async fn invoke(world: &mut World, server: &Server, invocation: &Invocation, values: &Values) -> Step<Called> {
+    let (client, tool) = (world.client().await?, &invocation.tool);
+    let answer = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(format!("{server} to answer {tool}"), || async {
+        Ok(match client.call_tool_at(&server.endpoint, tool, values.fill(&invocation.arguments).into()).await? {
+            Called::Unreached(reason) => Look::NotYet(reason),
+            answer => Look::Ready(interpret(answer)),
         })
-    }
+    });
+    let answer = world.stage.while_these_start(std::slice::from_ref(&server.workload), answer).await?;
+    let call = serde_json::json!({ "server": server.name, "tool": tool, "tenant": values.tenant, "answer": answer.to_string() });
+    world.stage.evidence().timeline("tool", call);
+    Ok(answer)
+}
+
+/// Calls the tool that works only for a known tenant. The call does not say where the tenant's backend is.
+pub(super) async fn call_for(world: &mut World, server: &Server, tenant: &str) -> Step<Called> {
+    invoke(world, server, &server.invocation(Purpose::Call)?, &Values::unreachable(server.kind, tenant)).await
+}
+
+/// The inner error says what the server answers instead of its earlier answer.
+pub(super) async fn works_as_before(world: &mut World, server: &Server, tenant: &str) -> Step<Result<(), String>> {
+    let expected = world.registered_tenant(server, tenant)?.expected;
+    Ok(match call_for(world, server, tenant).await? {
+        Called::Done(answer) if expected.is_met_by(&answer) => Ok(()),
+        Called::Done(answer) => Err(format!("it gives another answer than before: {answer}")),
+        other => Err(other.to_string()),
+    })
 }
 
 /// Calls the server's tool for this tenant. The answer must show the same table, bucket or text as after its registration.
@@ -55,8 +54,8 @@ impl World {
 #[then(expr = "the {string} server works for the tenant {string} as before")]
 async fn the_server_works_as_before(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
-    for server in world.servers(&server).await? {
-        if let Err(seen) = world.works_as_before(&server, &tenant).await? {
+    for server in server::running_servers(world, &server).await? {
+        if let Err(seen) = works_as_before(world, &server, &tenant).await? {
             let seen = format!("{server} does not know {tenant:?} any more: {seen}");
             // The volume is to blame only if Redis has lost the key.
             let is_lost = matches!(world.stored_tenant(&server, &tenant).await, Ok(None));
@@ -72,10 +71,10 @@ async fn the_server_works_as_before(world: &mut World, server: String, tenant: S
 /// Fix: In the server's code, let the environment win at the start, and look in Redis for a tenant that is not in memory.
 #[then(expr = "the {string} server answers for the tenant {string} with the text {string}")]
 async fn the_server_answers_with_the_text(world: &mut World, server: String, tenant: String, text: String) -> Step {
-    let servers = world.servers(&server).await?;
+    let servers = server::running_servers(world, &server).await?;
     let mut failures = Vec::new();
     for server in &servers {
-        let called = world.call_for(server, &tenant).await?;
+        let called = call_for(world, server, &tenant).await?;
         if let Called::Done(answer) = &called {
             if contains(answer, &marker(server.kind, &text)) {
                 continue;
@@ -99,8 +98,8 @@ async fn the_server_answers_with_the_text(world: &mut World, server: String, ten
 #[then(expr = "the {string} server knows no tenant {string}")]
 pub(super) async fn the_server_knows_no_tenant(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
-    for server in world.servers(&server).await? {
-        match world.call_for(&server, &tenant).await? {
+    for server in server::running_servers(world, &server).await? {
+        match call_for(world, &server, &tenant).await? {
             Called::Refused(reason) => world.stage.note(format!("{server} says: {reason}")),
             Called::Done(answer) => {
                 failures.push(
@@ -117,7 +116,7 @@ pub(super) async fn the_server_knows_no_tenant(world: &mut World, server: String
 /// Fix: In the server's code, log a warning when Redis cannot be reached.
 #[then(expr = "the {string} server has logged a warning")]
 async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> Step {
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         let (target, container) = (world.stage.target().await?, world.stage.server_container(&server).await?);
         let before = world.state.get::<Register>().log_lengths.get(&container).copied().unwrap_or(0);
         let wait = Until::within(LOG_DELAY).every(Duration::from_millis(250));
@@ -137,7 +136,9 @@ async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> S
 #[when(expr = "the {string} server gets this request, as JSON and with no other header")]
 async fn the_server_gets_this_request(world: &mut World, step: &gherkin::Step, server: String) -> Step {
     let body = step.docstring.clone().ok_or_else(|| Failure::broken("the step needs a request"))?;
-    let [server] = &world.servers(&server).await?[..] else { return Err(Failure::broken("the step needs the name of one server")) };
+    let [server] = &server::running_servers(world, &server).await?[..] else {
+        return Err(Failure::broken("the step needs the name of one server"));
+    };
     let request =
         HttpRequest { method: "POST".into(), url: server.endpoint.url.clone(), body: body.trim().into(), ..HttpRequest::default() };
     let answer = world.client().await?.http(&request).await?;

@@ -52,65 +52,63 @@ async fn no_server_gets_the_injected_port(world: &mut World) -> Step {
     Failure::all(failures)
 }
 
-impl World {
-    /// Applies the manifests after removing variables from each server and changing its pod spec.
-    async fn run_with(&mut self, removed: &[&str], change: impl Fn(&mut Value)) -> Step {
-        let original = self.stage.set()?;
-        let mut set = original.as_ref().clone();
-        for server in self.stage.databases()? {
-            let Some(workload) = Workload::of(&server.workload) else { continue };
-            let Some(object) = set.objects.iter_mut().find(|object| object.key() == server.workload.key()) else { continue };
-            for container in workload.containers().filter(|container| !container.init && !removed.is_empty()) {
-                // Redis may use the same ConfigMap or Secret, so `envFrom` becomes references to single keys.
-                let own = list(container.json, "/env");
-                let imported =
-                    original.environment(&container).into_iter().filter(|variable| own.iter().all(|own| own["name"] != variable.name));
-                let imported = imported.filter_map(|variable| {
-                    let (source, key) = variable.source?;
-                    let reference = if source.kind == "Secret" { "secretKeyRef" } else { "configMapKeyRef" };
-                    Some(json!({ "name": variable.name, "valueFrom": { reference: { "name": source.name, "key": key } } }))
-                });
-                let kept = imported.chain(own.iter().cloned()).filter(|variable| !removed.iter().any(|name| variable["name"] == *name));
-                if let Some(changed) = object.json.pointer_mut(&container.pointer) {
-                    (changed["env"], changed["envFrom"]) = (kept.collect(), json!([]));
-                }
+/// Applies the manifests after removing variables from each server and changing its pod spec.
+async fn run_with(world: &mut World, removed: &[&str], change: impl Fn(&mut Value)) -> Step {
+    let original = world.stage.set()?;
+    let mut set = original.as_ref().clone();
+    for server in world.stage.databases()? {
+        let Some(workload) = Workload::of(&server.workload) else { continue };
+        let Some(object) = set.objects.iter_mut().find(|object| object.key() == server.workload.key()) else { continue };
+        for container in workload.containers().filter(|container| !container.init && !removed.is_empty()) {
+            // Redis may use the same ConfigMap or Secret, so `envFrom` becomes references to single keys.
+            let own = list(container.json, "/env");
+            let imported =
+                original.environment(&container).into_iter().filter(|variable| own.iter().all(|own| own["name"] != variable.name));
+            let imported = imported.filter_map(|variable| {
+                let (source, key) = variable.source?;
+                let reference = if source.kind == "Secret" { "secretKeyRef" } else { "configMapKeyRef" };
+                Some(json!({ "name": variable.name, "valueFrom": { reference: { "name": source.name, "key": key } } }))
+            });
+            let kept = imported.chain(own.iter().cloned()).filter(|variable| !removed.iter().any(|name| variable["name"] == *name));
+            if let Some(changed) = object.json.pointer_mut(&container.pointer) {
+                (changed["env"], changed["envFrom"]) = (kept.collect(), json!([]));
             }
-            object.json.pointer_mut("/spec/template/spec").into_iter().for_each(&change);
         }
-        self.stage.keep_set(Arc::new(set.clone()));
-        self.stage.apply(&set.objects).await?;
-        self.redis_becomes_ready(None).await
+        object.json.pointer_mut("/spec/template/spec").into_iter().for_each(&change);
     }
+    world.stage.keep_set(Arc::new(set.clone()));
+    world.stage.apply(&set.objects).await?;
+    world.redis_becomes_ready(None).await
+}
 
-    /// Removes each variable whose default fits this Redis.
-    async fn run_with_defaults(&mut self, service_links: bool) -> Step {
-        self.stage.take_set(".").await?;
-        let redis = self.stage.redis()?.role;
-        let service = redis.server.services.iter().find(|service| service.key.name == "redis");
-        let fits = [
-            ("REDIS_HOST", service.is_some()),
-            ("REDIS_PORT", service.is_some_and(|service| service.port == 6379)),
-            ("REDIS_DB", true),
-            ("REDIS_PASSWORD", redis.password.is_none()),
-        ];
-        let removed: Vec<&str> = fits.into_iter().filter(|(_, fits)| *fits).map(|(name, _)| name).collect();
-        self.stage.note(format!("the servers run without {}", removed.join(", ")));
-        self.run_with(&removed, |spec| spec["enableServiceLinks"] = json!(service_links)).await
-    }
+/// Removes each variable whose default fits this Redis.
+async fn run_with_defaults(world: &mut World, service_links: bool) -> Step {
+    world.stage.take_set(".").await?;
+    let redis = world.stage.redis()?.role;
+    let service = redis.server.services.iter().find(|service| service.key.name == "redis");
+    let fits = [
+        ("REDIS_HOST", service.is_some()),
+        ("REDIS_PORT", service.is_some_and(|service| service.port == 6379)),
+        ("REDIS_DB", true),
+        ("REDIS_PASSWORD", redis.password.is_none()),
+    ];
+    let removed: Vec<&str> = fits.into_iter().filter(|(_, fits)| *fits).map(|(name, _)| name).collect();
+    world.stage.note(format!("the servers run without {}", removed.join(", ")));
+    run_with(world, &removed, |spec| spec["enableServiceLinks"] = json!(service_links)).await
 }
 
 declare!(servers_have_no_settings: StartsRedis);
 /// Starts the servers without `REDIS_HOST`, `REDIS_PORT`, `REDIS_DB` and `REDIS_PASSWORD`, as far as the defaults fit this Redis.
 #[given("Redis runs and the servers have no Redis settings")]
 async fn servers_have_no_settings(world: &mut World) -> Step {
-    world.run_with_defaults(false).await
+    run_with_defaults(world, false).await
 }
 
 declare!(servers_have_the_variables_of_kubernetes: StartsRedis);
 /// Removes the servers' own settings for Redis. Only the variables that Kubernetes adds for each Service are left.
 #[given("Redis runs and the servers have only the variables that Kubernetes sets")]
 async fn servers_have_the_variables_of_kubernetes(world: &mut World) -> Step {
-    world.run_with_defaults(true).await
+    run_with_defaults(world, true).await
 }
 
 declare!(servers_use_the_database: StartsRedis);
@@ -119,5 +117,5 @@ declare!(servers_use_the_database: StartsRedis);
 async fn servers_use_the_database(world: &mut World, number: u64) -> Step {
     world.stage.take_set(".").await?;
     let variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
-    world.run_with(&[], |spec| containers(spec).for_each(|container| put(&mut container["env"], variable.clone()))).await
+    run_with(world, &[], |spec| containers(spec).for_each(|container| put(&mut container["env"], variable.clone()))).await
 }

@@ -11,6 +11,7 @@ use crate::{
     config_file::mcp::ServerKind,
     scenario::steps::{Failure, Step, World, phrase::rows},
     survival::traffic::Called,
+    systems::mcp::steps::tenants::{backend, calls, server},
 };
 use cucumber::{gherkin, given, then, when};
 use serde_json::Value;
@@ -26,117 +27,110 @@ impl World {
         let known = self.state.get::<Register>().tenants.get(&server.tenant_key(tenant)).cloned();
         known.ok_or_else(|| Failure::broken(format!("{tenant:?} was not registered by an earlier step")))
     }
+}
 
-    fn last_attempts(&self) -> Step<Vec<Attempt>> {
-        Some(self.state.get::<Register>().last.clone())
-            .filter(|last| !last.is_empty())
-            .ok_or_else(|| Failure::broken("no earlier step registered a tenant"))
-    }
+fn last_attempts(world: &World) -> Step<Vec<Attempt>> {
+    Some(world.state.get::<Register>().last.clone())
+        .filter(|last| !last.is_empty())
+        .ok_or_else(|| Failure::broken("no earlier step registered a tenant"))
+}
 
-    /// Registers a tenant, which the server must accept and then work for.
-    pub(super) async fn register(&mut self, server: &Server, tenant: &str, text: Option<&str>) -> Step {
-        let (first, call) = (server.invocation(Purpose::Register)?, server.invocation(Purpose::Call)?);
-        let values = self.tenant_values(server, tenant, text).await?;
-        let answer = self.invoke(server, &first, &values).await?;
-        let Err(problem) = self.confirm(server, &first, &values, answer).await? else { return Ok(()) };
-        let is_guess = server.accepted.is_none() && !server.is_example;
-        if let Some(second) = first.with_other_endpoint().filter(|_| is_guess && server.kind == ServerKind::Minio) {
-            let answer = self.invoke(server, &second, &values).await?;
-            if self.confirm(server, &second, &values, answer).await?.is_ok() {
-                return Ok(());
-            }
+/// Registers a tenant, which the server must accept and then work for.
+pub(super) async fn register_tenant(world: &mut World, server: &Server, tenant: &str, text: Option<&str>) -> Step {
+    let (first, call) = (server.invocation(Purpose::Register)?, server.invocation(Purpose::Call)?);
+    let values = backend::tenant_values(world, server, tenant, text).await?;
+    let answer = calls::invoke(world, server, &first, &values).await?;
+    let Err(problem) = confirm(world, server, &first, &values, answer).await? else { return Ok(()) };
+    let is_guess = server.accepted.is_none() && !server.is_example;
+    if let Some(second) = first.with_other_endpoint().filter(|_| is_guess && server.kind == ServerKind::Minio) {
+        let answer = calls::invoke(world, server, &second, &values).await?;
+        if confirm(world, server, &second, &values, answer).await?.is_ok() {
+            return Ok(());
         }
-        // Until the server has accepted a tenant, the arguments may be at fault.
-        if is_guess && !problem.contains("Redis") {
-            let lines = [first.lines(Purpose::Register), call.lines(Purpose::Call)].concat();
-            return Err(server.needs_config(&values.generalize(&problem), lines));
-        }
-        Err(server.violation(format!("{server} {problem}")))
     }
+    // Until the server has accepted a tenant, the arguments may be at fault.
+    if is_guess && !problem.contains("Redis") {
+        let lines = [first.lines(Purpose::Register), call.lines(Purpose::Call)].concat();
+        return Err(server.needs_config(&values.generalize(&problem), lines));
+    }
+    Err(server.violation(format!("{server} {problem}")))
+}
 
-    /// Records a tenant that the server has accepted and works for. The inner error says what it did instead.
-    async fn confirm(&mut self, server: &Server, invocation: &Invocation, values: &Values, answer: Called) -> Step<Result<(), String>> {
-        let tenant = &values.tenant;
-        let Called::Done(confirmation) = answer.clone() else { return Ok(Err(format!("does not register {tenant:?}: {answer}"))) };
-        let expected = match self.call_for(server, tenant).await? {
-            Called::Done(first) if contains(&first, &values.text) => Expected::Text(values.text.clone()),
-            Called::Done(first) => self.expected_without_text(server, tenant, first).await?,
-            other => return Ok(Err(format!("has registered {tenant:?}, but a call for it fails: {other}"))),
-        };
-        let register = self.state.get_mut::<Register>();
-        let arguments = values.fill(&invocation.arguments).into();
-        register.tenants.insert(server.tenant_key(tenant), Tenant { arguments, confirmation, expected });
-        register.servers.insert(server.name.clone(), Server { accepted: Some(invocation.clone()), ..server.clone() });
-        register.last.push(Attempt { server: server.clone(), tenant: tenant.clone(), answer });
-        Ok(Ok(()))
-    }
+/// Records a tenant that the server has accepted and works for. The inner error says what it did instead.
+async fn confirm(world: &mut World, server: &Server, invocation: &Invocation, values: &Values, answer: Called) -> Step<Result<(), String>> {
+    let tenant = &values.tenant;
+    let Called::Done(confirmation) = answer.clone() else { return Ok(Err(format!("does not register {tenant:?}: {answer}"))) };
+    let expected = match calls::call_for(world, server, tenant).await? {
+        Called::Done(first) if contains(&first, &values.text) => Expected::Text(values.text.clone()),
+        Called::Done(first) => expected_without_text(world, server, tenant, first).await?,
+        other => return Ok(Err(format!("has registered {tenant:?}, but a call for it fails: {other}"))),
+    };
+    let register = world.state.get_mut::<Register>();
+    let arguments = values.fill(&invocation.arguments).into();
+    register.tenants.insert(server.tenant_key(tenant), Tenant { arguments, confirmation, expected });
+    register.servers.insert(server.name.clone(), Server { accepted: Some(invocation.clone()), ..server.clone() });
+    register.last.push(Attempt { server: server.clone(), tenant: tenant.clone(), answer });
+    Ok(Ok(()))
+}
 
-    /// An answer that does not show the tenant's backend proves something only if an unknown tenant gets an error.
-    async fn expected_without_text(&mut self, server: &Server, tenant: &str, first: Value) -> Step<Expected> {
-        if !matches!(self.call_for(server, UNKNOWN).await?, Called::Refused(_)) {
-            let call = server.invocation(Purpose::Call)?;
-            return Err(server.needs_config(&format!("answers {} for an unknown tenant too", call.tool), call.lines(Purpose::Call)));
-        }
-        // A time or a process id may be the same in two calls, and differ after a restart.
-        let has_digits = first.to_string().contains(|letter: char| letter.is_ascii_digit());
-        let is_constant = !has_digits && self.call_for(server, tenant).await? == Called::Done(first.clone());
-        Ok(if is_constant { Expected::Answer(first) } else { Expected::Success })
+/// An answer that does not show the tenant's backend proves something only if an unknown tenant gets an error.
+async fn expected_without_text(world: &mut World, server: &Server, tenant: &str, first: Value) -> Step<Expected> {
+    if !matches!(calls::call_for(world, server, UNKNOWN).await?, Called::Refused(_)) {
+        let call = server.invocation(Purpose::Call)?;
+        return Err(server.needs_config(&format!("answers {} for an unknown tenant too", call.tool), call.lines(Purpose::Call)));
     }
+    // A time or a process id may be the same in two calls, and differ after a restart.
+    let has_digits = first.to_string().contains(|letter: char| letter.is_ascii_digit());
+    let is_constant = !has_digits && calls::call_for(world, server, tenant).await? == Called::Done(first.clone());
+    Ok(if is_constant { Expected::Answer(first) } else { Expected::Success })
+}
 
-    async fn register_at(&mut self, name: &str, tenant: &str, text: Option<&str>) -> Step {
-        self.state.get_mut::<Register>().last.clear();
-        for server in self.servers(name).await? {
-            self.register(&server, tenant, text).await?;
-        }
-        Ok(())
+async fn register_at(world: &mut World, name: &str, tenant: &str, text: Option<&str>) -> Step {
+    world.state.get_mut::<Register>().last.clear();
+    for server in server::running_servers(world, name).await? {
+        register_tenant(world, &server, tenant, text).await?;
     }
+    Ok(())
+}
 
-    /// Sends a registration and records the answer.
-    async fn attempt(&mut self, server: &Server, values: &Values) -> Step<Called> {
-        let invocation = server.invocation(Purpose::Register)?;
-        let answer = self.invoke(server, &invocation, values).await?;
-        if let Called::Done(confirmation) = answer.clone() {
-            let tenant = Tenant {
-                arguments: values.fill(&invocation.arguments).into(),
-                confirmation,
-                expected: Expected::Text(values.text.clone()),
-            };
-            self.state.get_mut::<Register>().tenants.insert(server.tenant_key(&values.tenant), tenant);
-        }
-        self.state.get_mut::<Register>().last.push(Attempt {
-            server: server.clone(),
-            tenant: values.tenant.clone(),
-            answer: answer.clone(),
-        });
-        Ok(answer)
+/// Sends a registration and records the answer.
+async fn try_to_register(world: &mut World, server: &Server, values: &Values) -> Step<Called> {
+    let invocation = server.invocation(Purpose::Register)?;
+    let answer = calls::invoke(world, server, &invocation, values).await?;
+    if let Called::Done(confirmation) = answer.clone() {
+        let tenant =
+            Tenant { arguments: values.fill(&invocation.arguments).into(), confirmation, expected: Expected::Text(values.text.clone()) };
+        world.state.get_mut::<Register>().tenants.insert(server.tenant_key(&values.tenant), tenant);
     }
+    world.state.get_mut::<Register>().last.push(Attempt { server: server.clone(), tenant: values.tenant.clone(), answer: answer.clone() });
+    Ok(answer)
+}
 
-    /// Whether the server accepted a tenant with a warning that it does not give for others.
-    fn has_warned(&self, Attempt { server, tenant, answer }: &Attempt) -> bool {
-        let usual = self.state.get::<Register>().tenants.iter().find(|((name, other), _)| *name == server.name && other != tenant);
-        let usual = usual.map_or(&Value::Null, |(_, other)| &other.confirmation);
-        matches!(answer, Called::Done(answer) if warns(answer, usual))
-    }
+/// Whether the server accepted a tenant with a warning that it does not give for others.
+fn has_warned(world: &World, Attempt { server, tenant, answer }: &Attempt) -> bool {
+    let usual = world.state.get::<Register>().tenants.iter().find(|((name, other), _)| *name == server.name && other != tenant);
+    let usual = usual.map_or(&Value::Null, |(_, other)| &other.confirmation);
+    matches!(answer, Called::Done(answer) if warns(answer, usual))
 }
 
 /// Registers a tenant at `postgres`, `minio` or `pdf-generator`. In all these steps, `MCP` stands for each server that can run.
 #[given(expr = "the tenant {string} is registered at the {string} server")]
 #[when(expr = "the tenant {string} is registered at the {string} server")]
 async fn the_tenant_is_registered(world: &mut World, tenant: String, server: String) -> Step {
-    world.register_at(&server, &tenant, None).await
+    register_at(world, &server, &tenant, None).await
 }
 
 /// Registers a tenant with a text that later steps can check. It names the tenant's table or bucket, if it has one.
 #[given(expr = "the tenant {string} is registered at the {string} server with the text {string}")]
 async fn the_tenant_is_registered_with_the_text(world: &mut World, tenant: String, server: String, text: String) -> Step {
-    world.register_at(&server, &tenant, Some(&text)).await
+    register_at(world, &server, &tenant, Some(&text)).await
 }
 
 /// Registers a tenant with a long text full of quotes, emoji, control characters and shell syntax.
 #[when(expr = "the tenant {string} is registered at the {string} server with 64 KiB of special characters")]
 async fn the_tenant_is_registered_with_much(world: &mut World, tenant: String, server: String) -> Step {
     let text = AWKWARD.repeat(LARGE.div_ceil(AWKWARD.len()));
-    world.register_at(&server, &tenant, Some(&text[..text.floor_char_boundary(LARGE)])).await
+    register_at(world, &server, &tenant, Some(&text[..text.floor_char_boundary(LARGE)])).await
 }
 
 /// Sends the registration to all three servers at the same time. Each must accept it.
@@ -145,8 +139,8 @@ async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, fir
     world.state.get_mut::<Register>().last.clear();
     let mut requests = Vec::new();
     for name in [&first, &second, &third] {
-        for server in world.servers(name).await? {
-            requests.push((server.invocation(Purpose::Register)?, world.tenant_values(&server, &tenant, None).await?, server));
+        for server in server::running_servers(world, name).await? {
+            requests.push((server.invocation(Purpose::Register)?, backend::tenant_values(world, &server, &tenant, None).await?, server));
         }
     }
     let client = world.client().await?;
@@ -154,8 +148,7 @@ async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, fir
         client.call_tool_at(&server.endpoint, &invocation.tool, values.fill(&invocation.arguments).into())
     });
     for ((invocation, values, server), answer) in requests.iter().zip(futures::future::try_join_all(calls).await?) {
-        world
-            .confirm(server, invocation, values, interpret(answer))
+        confirm(world, server, invocation, values, interpret(answer))
             .await?
             .map_err(|problem| server.violation(format!("{server} {problem}")))?;
     }
@@ -167,15 +160,15 @@ async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, fir
 async fn a_client_tries_to_register_these(world: &mut World, step: &gherkin::Step, server: String) -> Step {
     world.state.get_mut::<Register>().last.clear();
     let mut failures = Vec::new();
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         for row in &rows(step)?[1..] {
             let [name, times] = &row[..] else { return Err(Failure::broken("a row has a name and how often it is repeated")) };
             let times = times.parse().map_err(|_| Failure::broken(format!("{times:?} is not a number")))?;
-            let values = world.tenant_values(&server, &name.repeat(times), None).await?;
+            let values = backend::tenant_values(world, &server, &name.repeat(times), None).await?;
             let before = world.keys(server.database, &server.key("*")).await?.len();
-            let answer = world.attempt(&server, &values).await?;
+            let answer = try_to_register(world, &server, &values).await?;
             let problem = match answer {
-                Called::Done(_) => match world.call_for(&server, &values.tenant).await? {
+                Called::Done(_) => match calls::call_for(world, &server, &values.tenant).await? {
                     Called::Done(_) => None,
                     call => Some(format!("registers {name:?}, but a call for it fails: {call}")),
                 },
@@ -195,7 +188,7 @@ async fn a_client_tries_to_register_these(world: &mut World, step: &gherkin::Ste
 #[then("each tenant is stored under its own name, or refused and not stored")]
 async fn each_is_kept_or_refused(world: &mut World) -> Step {
     let mut failures = Vec::new();
-    for Attempt { server, tenant, answer } in world.last_attempts()? {
+    for Attempt { server, tenant, answer } in last_attempts(world)? {
         let name = format!("{:?}", tenant.chars().take(20).collect::<String>());
         match (&answer, world.stored_tenant(&server, &tenant).await?) {
             (Called::Done(_), Some(_)) => world.stage.note(format!("{server} accepts and stores {name}")),
@@ -211,11 +204,14 @@ async fn each_is_kept_or_refused(world: &mut World) -> Step {
 #[when(expr = "a client tries to register the tenant {string} at the {string} server")]
 async fn a_client_tries_to_register(world: &mut World, tenant: String, server: String) -> Step {
     world.state.get_mut::<Register>().last.clear();
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         let has_backend = world.state.get::<Register>().texts.contains_key(&server.tenant_key(&tenant));
-        let values =
-            if has_backend { world.tenant_values(&server, &tenant, None).await? } else { Values::unreachable(server.kind, &tenant) };
-        world.attempt(&server, &values).await?;
+        let values = if has_backend {
+            backend::tenant_values(world, &server, &tenant, None).await?
+        } else {
+            Values::unreachable(server.kind, &tenant)
+        };
+        try_to_register(world, &server, &values).await?;
     }
     Ok(())
 }
@@ -224,7 +220,7 @@ async fn a_client_tries_to_register(world: &mut World, tenant: String, server: S
 #[then(expr = "it is refused, and the {string} server knows no tenant {string}")]
 async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
-    for Attempt { server, answer, .. } in world.last_attempts()? {
+    for Attempt { server, answer, .. } in last_attempts(world)? {
         match answer {
             Called::Refused(reason) => world.stage.note(format!("refused: {reason}")),
             other => failures.push(server.violation(format!("{server} registers {tenant:?}: {other}"))),
@@ -237,8 +233,8 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
 /// The server must have accepted the last registration with a warning that it is not saved, as while Redis is unavailable.
 #[then("the server warns that the tenant is not stored yet")]
 async fn it_is_not_kept_yet(world: &mut World) -> Step {
-    let attempts = world.last_attempts()?;
-    let silent = attempts.iter().filter(|attempt| !world.has_warned(attempt));
+    let attempts = last_attempts(world)?;
+    let silent = attempts.iter().filter(|attempt| !has_warned(world, attempt));
     Failure::all(
         silent
             .map(|Attempt { server, answer, .. }| server.violation(format!("without Redis {server} answers a registration with {answer}"))),
@@ -250,12 +246,12 @@ async fn it_is_not_kept_yet(world: &mut World) -> Step {
 #[then("the caller learns that the tenant was not stored")]
 async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> Step {
     let mut failures = Vec::new();
-    for attempt in world.last_attempts()? {
+    for attempt in last_attempts(world)? {
         let Attempt { server, tenant, answer } = &attempt;
         if world.stored_tenant(server, tenant).await?.is_some() {
             return Err(Failure::broken(format!("Redis has stored {tenant:?}; make it refuse writes in an earlier step")));
         }
-        if matches!(answer, Called::Done(_)) && !world.has_warned(&attempt) {
+        if matches!(answer, Called::Done(_)) && !has_warned(world, &attempt) {
             failures.push(server.violation(format!("{server} reports success although Redis has not stored {tenant:?}: {answer}")));
             continue;
         }

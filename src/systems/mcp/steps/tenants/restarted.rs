@@ -12,62 +12,62 @@ use crate::{
     manifest::words,
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, Step, World, faults,
         stage::{live::pods_of, variants::edit::put},
+        survival::workers,
     },
     survival::{
         fault,
         fault::{Deletion, key_of},
     },
+    systems::mcp::steps::tenants::{backend, server},
     targets::{Kill, Target},
 };
 use cucumber::when;
 use serde_json::{Map, Value, json};
 
-impl World {
-    /// Restarts each server with these additional variables, and waits until only its new pod runs.
-    async fn roll_out_servers(&mut self, changes: Vec<(Server, Map<String, Value>)>) -> Step {
-        let (target, mut old) = (self.stage.target().await?, Vec::new());
-        for (server, variables) in changes {
-            let uid = self.stage.ready_pod(&server, None).await?["metadata"]["uid"].take();
-            self.a_fault_begins(&format!("{} is rolled out", server.workload.name));
-            if variables.is_empty() {
-                let template = json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } } });
-                target.patch(&server.workload, &json!({ "spec": { "template": template } })).await?;
-            } else {
-                // Not a patch: only `apply` gives host names the namespaces that they have on a cluster.
-                let mut workload = self.stage.with_one_replica(&server)?;
-                let template = &mut workload.json["spec"]["template"];
-                template["metadata"]["annotations"]["redis-conformance/reconfigured"] = uid.clone();
-                for container in containers(&mut template["spec"]).filter(|container| container["name"] == server.container) {
-                    variables.iter().for_each(|(name, value)| put(&mut container["env"], json!({ "name": name, "value": as_text(value) })));
-                }
-                target.apply(&[workload]).await?;
+/// Restarts each server with these additional variables, and waits until only its new pod runs.
+async fn roll_out_servers(world: &mut World, changes: Vec<(Server, Map<String, Value>)>) -> Step {
+    let (target, mut old) = (world.stage.target().await?, Vec::new());
+    for (server, variables) in changes {
+        let uid = world.stage.ready_pod(&server, None).await?["metadata"]["uid"].take();
+        faults::a_fault_begins(world, &format!("{} is rolled out", server.workload.name));
+        if variables.is_empty() {
+            let template = json!({ "metadata": { "annotations": { "redis-conformance/restarted": uid } } });
+            target.patch(&server.workload, &json!({ "spec": { "template": template } })).await?;
+        } else {
+            // Not a patch: only `apply` gives host names the namespaces that they have on a cluster.
+            let mut workload = world.stage.with_one_replica(&server)?;
+            let template = &mut workload.json["spec"]["template"];
+            template["metadata"]["annotations"]["redis-conformance/reconfigured"] = uid.clone();
+            for container in containers(&mut template["spec"]).filter(|container| container["name"] == server.container) {
+                variables.iter().for_each(|(name, value)| put(&mut container["env"], json!({ "name": name, "value": as_text(value) })));
             }
-            old.push((server, uid));
+            target.apply(&[workload]).await?;
         }
-        for (server, uid) in &old {
-            self.stage.ready_pod(server, Some(uid)).await?;
-        }
-        Ok(())
+        old.push((server, uid));
     }
+    for (server, uid) in &old {
+        world.stage.ready_pod(server, Some(uid)).await?;
+    }
+    Ok(())
 }
 
 declare!(the_server_is_rolled_out: InjectsFault);
 /// Restarts an MCP server as `kubectl rollout restart` does and waits until only new pods run.
 #[when(expr = "the {string} server is rolled out")]
 async fn the_server_is_rolled_out(world: &mut World, server: String) -> Step {
-    let servers = world.servers(&server).await?;
-    world.roll_out_servers(servers.into_iter().map(|server| (server, Map::new())).collect()).await
+    let servers = server::running_servers(world, &server).await?;
+    roll_out_servers(world, servers.into_iter().map(|server| (server, Map::new())).collect()).await
 }
 
 declare!(the_server_is_deleted: InjectsFault);
 /// Deletes the pod of an MCP server as `kubectl delete pod` does. A new pod replaces it.
 #[when(expr = "the {string} server is deleted")]
 async fn the_server_is_deleted(world: &mut World, server: String) -> Step {
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         let pod = world.stage.ready_pod(&server, None).await?;
-        world.a_fault_begins(&format!("{} is deleted", key_of(&pod).name));
+        faults::a_fault_begins(world, &format!("{} is deleted", key_of(&pod).name));
         fault::delete_pod(world.stage.target().await?.as_ref(), &pod, Deletion::InOrder).await?;
     }
     Ok(())
@@ -77,9 +77,9 @@ declare!(the_server_is_killed: InjectsFault);
 /// Sends SIGKILL to an MCP server. The container restarts in the same pod.
 #[when(expr = "the {string} server is killed")]
 async fn the_server_is_killed(world: &mut World, server: String) -> Step {
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         let container = world.stage.server_container(&server).await?;
-        world.a_fault_begins(&format!("{container} is killed"));
+        faults::a_fault_begins(world, &format!("{container} is killed"));
         fault::kill_container(world.stage.target().await?.as_ref(), &container, Kill::Kill).await?;
     }
     Ok(())
@@ -89,9 +89,9 @@ declare!(the_server_is_restarted: InjectsFault);
 /// Ends an MCP server by SIGTERM, as `docker compose restart` does. The container restarts in the same pod.
 #[when(expr = "the {string} server is restarted")]
 async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         let container = world.stage.server_container(&server).await?;
-        world.a_fault_begins(&format!("{container} is restarted"));
+        faults::a_fault_begins(world, &format!("{container} is restarted"));
         crate::survival::fault::terminate_container(world.stage.target().await?.as_ref(), &container, world.stage.grace()?).await?;
     }
     Ok(())
@@ -114,7 +114,7 @@ declare!(the_server_has_a_tenant_in_its_environment: InjectsFault);
 /// Adds a tenant to the server's environment, as `mcp.SERVER.environment` in the config file says, and waits for the new pod.
 #[when(expr = "the {string} server is rolled out with the tenant {string} in its environment, with the text {string}")]
 async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: String, tenant: String, text: String) -> Step {
-    let (servers, mut changes) = (world.servers(&server).await?, Vec::new());
+    let (servers, mut changes) = (server::running_servers(world, &server).await?, Vec::new());
     for server in &servers {
         let mut templates = server.config.environment.clone();
         if templates.is_empty() {
@@ -125,10 +125,10 @@ async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: S
             templates = Map::from_iter([("TENANTS".to_owned(), json!([server.invocation(Purpose::Register)?.arguments]))]);
             world.state.get_mut::<Register>().in_guessed_variable.extend((!server.is_example).then(|| server.tenant_key(&tenant)));
         }
-        let variables = world.tenant_values(server, &tenant, Some(&text)).await?.fill(&templates);
+        let variables = backend::tenant_values(world, server, &tenant, Some(&text)).await?.fill(&templates);
         changes.push((server.clone(), variables));
     }
-    match world.roll_out_servers(changes).await {
+    match roll_out_servers(world, changes).await {
         Err(failure) if failure.is_violation() && !world.state.get::<Register>().in_guessed_variable.is_empty() => {
             Err(unknown_environment(&servers)?)
         }
@@ -140,14 +140,14 @@ declare!(redis_is_scaled_to_zero: InjectsFault, MayAddPods);
 /// Scales Redis to zero replicas and waits until its pod is gone.
 #[when("Redis is scaled to zero")]
 async fn redis_is_scaled_to_zero(world: &mut World) -> Step {
-    Box::pin(world.watch_listeners()).await?;
+    Box::pin(workers::watch_listeners(world)).await?;
     let (target, redis) = (world.stage.target().await?, world.stage.redis()?);
     for server in world.state.get::<Register>().servers.clone().values() {
         let container = world.stage.server_container(server).await?;
         let length = target.logs(&container, false).await?.len();
         world.state.get_mut::<Register>().log_lengths.insert(container, length);
     }
-    world.a_fault_begins("Redis is scaled to nothing");
+    faults::a_fault_begins(world, "Redis is scaled to nothing");
     target.patch(&redis.workload, &json!({ "spec": { "replicas": 0 } })).await?;
     let is_gone = async |target: &dyn Target| {
         let pods = pods_of(target, &redis.workload).await?;
@@ -162,6 +162,6 @@ declare!(redis_is_scaled_up_again: MayAddPods);
 async fn redis_is_scaled_up_again(world: &mut World) -> Step {
     world.stage.target().await?.patch(&world.stage.redis()?.workload, &json!({ "spec": { "replicas": 1 } })).await?;
     world.redis_becomes_ready(None).await?;
-    world.a_fault_is_healed("Redis is scaled up again");
+    faults::a_fault_is_healed(world, "Redis is scaled up again");
     Ok(())
 }

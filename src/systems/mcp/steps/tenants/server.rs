@@ -228,73 +228,66 @@ impl Stage {
     }
 }
 
-impl World {
-    /// The servers that a step's name stands for. They are started at their first use, and answer when this returns.
-    pub(super) async fn servers(&mut self, name: &str) -> Step<Vec<Server>> {
-        let (mut servers, others) =
-            if name == EACH { self.stage.testable_servers()? } else { (vec![self.stage.find_server(name)?], Vec::new()) };
-        for other in others.iter().filter(|server| server.kind != ServerKind::PdfGenerator) {
-            self.not_asked(
-                other.to_string(),
-                "is not tested: its image is not available; add it with `redis-conformance images load FILE`",
-            );
-        }
-        for server in servers.iter().filter(|server| !self.state.get::<Register>().servers.contains_key(&server.name)) {
-            if !server.is_example && self.state.get::<Register>().from_template.as_ref() == Some(&server.workload) {
-                let reason = "the template has a new server's manifests, but not its program";
-                return Err(Failure::unsupported(Capability::Program(server.workload.name.clone()), reason));
-            }
-            self.stage.start_server(server).await?;
-        }
-        for server in &mut servers {
-            // Its crash is one fault, which the step about `REDIS_PORT` reports.
-            let doubt = self.stage.injected_port(&server.workload)?.filter(|_| !server.is_example).map(|(text, _)| text);
-            self.stage.ready_pod(server, None).await.map_err(|failure| failure.unless(doubt))?;
-            if let Some(known) = self.state.get::<Register>().servers.get(&server.name) {
-                *server = known.clone();
-                self.list_tools(server)
-                    .await?
-                    .map_err(|(_, reason)| server.violation(format!("{server} rejects its clients: {reason}")))?;
-            } else {
-                self.find_endpoint(server).await?;
-                self.state.get_mut::<Register>().servers.insert(server.name.clone(), server.clone());
-            }
-        }
-        Ok(servers)
+/// The servers that a step's name stands for. They are started at their first use, and answer when this returns.
+pub(super) async fn running_servers(world: &mut World, name: &str) -> Step<Vec<Server>> {
+    let (mut servers, others) =
+        if name == EACH { world.stage.testable_servers()? } else { (vec![world.stage.find_server(name)?], Vec::new()) };
+    for other in others.iter().filter(|server| server.kind != ServerKind::PdfGenerator) {
+        world.not_asked(other.to_string(), "is not tested: its image is not available; add it with `redis-conformance images load FILE`");
     }
+    for server in servers.iter().filter(|server| !world.state.get::<Register>().servers.contains_key(&server.name)) {
+        if !server.is_example && world.state.get::<Register>().from_template.as_ref() == Some(&server.workload) {
+            let reason = "the template has a new server's manifests, but not its program";
+            return Err(Failure::unsupported(Capability::Program(server.workload.name.clone()), reason));
+        }
+        world.stage.start_server(server).await?;
+    }
+    for server in &mut servers {
+        // Its crash is one fault, which the step about `REDIS_PORT` reports.
+        let doubt = world.stage.injected_port(&server.workload)?.filter(|_| !server.is_example).map(|(text, _)| text);
+        world.stage.ready_pod(server, None).await.map_err(|failure| failure.unless(doubt))?;
+        if let Some(known) = world.state.get::<Register>().servers.get(&server.name) {
+            *server = known.clone();
+            list_tools(world, server).await?.map_err(|(_, reason)| server.violation(format!("{server} rejects its clients: {reason}")))?;
+        } else {
+            find_endpoint(world, server).await?;
+            world.state.get_mut::<Register>().servers.insert(server.name.clone(), server.clone());
+        }
+    }
+    Ok(servers)
+}
 
-    /// Completes the server's URL with the path at which it lists its tools.
-    async fn find_endpoint(&mut self, server: &mut Server) -> Step {
-        let paths =
-            server.config.path.clone().map_or_else(|| vec!["/mcp".into(), format!("/{}/mcp", server.name), "/".into()], |path| vec![path]);
-        let origin = server.endpoint.url.clone();
-        for path in &paths {
-            server.endpoint.url = format!("{origin}/{}", path.trim_start_matches('/'));
-            let (header, reason) = match self.list_tools(server).await? {
-                Ok(tools) => {
-                    server.tools = tools;
-                    return Ok(());
-                }
-                Err((401 | 403, reason)) => ("  Authorization: Bearer TOKEN", reason),
-                Err((421, reason)) => ("  Host: mcp.example.com", reason),
-                Err(_) => continue,
-            };
-            return Err(server.needs_config(&format!("rejects the test client ({reason})"), vec!["headers:".into(), header.into()]));
-        }
-        Err(server.needs_config(&format!("does not speak MCP's Streamable HTTP at {}", paths.join(" or ")), vec!["path: /PATH".into()]))
+/// Completes the server's URL with the path at which it lists its tools.
+async fn find_endpoint(world: &mut World, server: &mut Server) -> Step {
+    let paths =
+        server.config.path.clone().map_or_else(|| vec!["/mcp".into(), format!("/{}/mcp", server.name), "/".into()], |path| vec![path]);
+    let origin = server.endpoint.url.clone();
+    for path in &paths {
+        server.endpoint.url = format!("{origin}/{}", path.trim_start_matches('/'));
+        let (header, reason) = match list_tools(world, server).await? {
+            Ok(tools) => {
+                server.tools = tools;
+                return Ok(());
+            }
+            Err((401 | 403, reason)) => ("  Authorization: Bearer TOKEN", reason),
+            Err((421, reason)) => ("  Host: mcp.example.com", reason),
+            Err(_) => continue,
+        };
+        return Err(server.needs_config(&format!("rejects the test client ({reason})"), vec!["headers:".into(), header.into()]));
     }
+    Err(server.needs_config(&format!("does not speak MCP's Streamable HTTP at {}", paths.join(" or ")), vec!["path: /PATH".into()]))
+}
 
-    /// Waits for an answer through the Service, which learns of a ready pod a moment later. The inner error is a rejection.
-    async fn list_tools(&mut self, server: &Server) -> Step<Result<Vec<Tool>, (u16, String)>> {
-        let client = self.client().await?;
-        let wait = Until::within(self.stage.default_timeout()).every(Duration::from_millis(100));
-        let answer = wait.met::<_, Failure, _>(format!("{server} to answer"), || async {
-            Ok(match client.list_tools(&server.endpoint).await? {
-                Listed::Tools(tools) => Look::Ready(Ok(tools)),
-                Listed::Rejected { status, reason } => Look::Ready(Err((status, reason))),
-                Listed::Unreached(reason) => Look::NotYet(reason),
-            })
-        });
-        self.stage.while_these_start(std::slice::from_ref(&server.workload), answer).await
-    }
+/// Waits for an answer through the Service, which learns of a ready pod a moment later. The inner error is a rejection.
+async fn list_tools(world: &mut World, server: &Server) -> Step<Result<Vec<Tool>, (u16, String)>> {
+    let client = world.client().await?;
+    let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(100));
+    let answer = wait.met::<_, Failure, _>(format!("{server} to answer"), || async {
+        Ok(match client.list_tools(&server.endpoint).await? {
+            Listed::Tools(tools) => Look::Ready(Ok(tools)),
+            Listed::Rejected { status, reason } => Look::Ready(Err((status, reason))),
+            Listed::Unreached(reason) => Look::NotYet(reason),
+        })
+    });
+    world.stage.while_these_start(std::slice::from_ref(&server.workload), answer).await
 }

@@ -9,9 +9,12 @@ use super::{
 use crate::{
     base::wait::{Look, Until},
     plan::spec::declare,
-    scenario::steps::{Failure, Premise, Step, World},
+    scenario::steps::{Failure, Premise, Step, World, data},
     survival::traffic::{Called, Load},
-    systems::mcp::workloads::SERVERS,
+    systems::mcp::{
+        steps::tenants::{backend, calls, registered, server},
+        workloads::SERVERS,
+    },
 };
 use cucumber::{given, then, when};
 use serde_json::Value;
@@ -49,57 +52,56 @@ impl Sample {
 }
 
 impl World {
-    async fn stored_text(&mut self, database: u64, key: &str) -> Step<Option<String>> {
-        match as_text(&self.in_database(database, &["TYPE", key]).await?).as_str() {
-            "none" => Ok(None),
-            "string" => Ok(Some(as_text(&self.in_database(database, &["GET", key]).await?))),
-            other => Err(Failure::violated(format!("{key} in database {database} is a {other}, not a JSON string"))),
-        }
-    }
-
     /// What Redis holds under the tenant's key.
     pub(super) async fn stored_tenant(&mut self, server: &Server, tenant: &str) -> Step<Option<String>> {
-        self.stored_text(server.database, &server.key(tenant)).await
+        stored_text(self, server.database, &server.key(tenant)).await
     }
+}
 
-    /// The key must exist and must not expire.
-    async fn has_key(&mut self, server: &Server, database: u64, key: &str) -> Step {
-        let missing = format!("there is no {key} in database {database}");
-        match self.in_database(database, &["TTL", key]).await?.as_i64() {
-            Some(-1) => Ok(()),
-            Some(seconds @ 0..) => Err(server.violation(format!("{key} in database {database} expires in {seconds} s"))),
-            _ if server.database == database => Err(server.violation(missing)),
-            _ => {
-                Err(Failure::violated_at(server.place_of_database.clone(), missing)
-                    .unsafely_fixed_by(format!("Set `REDIS_DB` to {database}.")))
-            }
+async fn stored_text(world: &mut World, database: u64, key: &str) -> Step<Option<String>> {
+    match as_text(&world.in_database(database, &["TYPE", key]).await?).as_str() {
+        "none" => Ok(None),
+        "string" => Ok(Some(as_text(&world.in_database(database, &["GET", key]).await?))),
+        other => Err(Failure::violated(format!("{key} in database {database} is a {other}, not a JSON string"))),
+    }
+}
+
+/// The key must exist and must not expire.
+async fn has_key(world: &mut World, server: &Server, database: u64, key: &str) -> Step {
+    let missing = format!("there is no {key} in database {database}");
+    match world.in_database(database, &["TTL", key]).await?.as_i64() {
+        Some(-1) => Ok(()),
+        Some(seconds @ 0..) => Err(server.violation(format!("{key} in database {database} expires in {seconds} s"))),
+        _ if server.database == database => Err(server.violation(missing)),
+        _ => {
+            Err(Failure::violated_at(server.place_of_database.clone(), missing).unsafely_fixed_by(format!("Set `REDIS_DB` to {database}.")))
         }
     }
+}
 
-    async fn has_all_parameters(&mut self, server: &Server, tenant: &str, database: u64, key: &str) -> Step {
-        let arguments = self.registered_tenant(server, tenant)?.arguments;
-        self.has_key(server, database, key).await?;
-        let stored = serde_json::from_str(&self.stored_text(database, key).await?.unwrap_or_default());
-        let stored = stored.map_err(|error| server.violation(format!("{key} in database {database} is not JSON: {error}")))?;
-        match difference(tenant, &arguments, &stored) {
-            Some(difference) => Err(server.violation(format!("{key} in database {database} is not what was registered: {difference}"))),
-            None => Ok(()),
-        }
+async fn has_all_parameters(world: &mut World, server: &Server, tenant: &str, database: u64, key: &str) -> Step {
+    let arguments = world.registered_tenant(server, tenant)?.arguments;
+    has_key(world, server, database, key).await?;
+    let stored = serde_json::from_str(&stored_text(world, database, key).await?.unwrap_or_default());
+    let stored = stored.map_err(|error| server.violation(format!("{key} in database {database} is not JSON: {error}")))?;
+    match difference(tenant, &arguments, &stored) {
+        Some(difference) => Err(server.violation(format!("{key} in database {database} is not what was registered: {difference}"))),
+        None => Ok(()),
     }
+}
 
-    /// Lets the server store a tenant, and takes that entry out of Redis.
-    async fn sample(&mut self, server: &Server, text: Option<&str>) -> Step<Sample> {
-        let id = format!("specimen{}", self.state.get::<Register>().tenants.len());
-        self.register(server, &id, text).await?;
-        let elsewhere = || Failure::skipped(format!("{server} does not store its tenants under {}", server.key("*")));
-        let json = self.stored_tenant(server, &id).await?.ok_or_else(elsewhere)?;
-        self.in_database(server.database, &["DEL", &server.key(&id)]).await?;
-        Ok(Sample { tenant: self.registered_tenant(server, &id)?, id, json })
-    }
+/// Lets the server store a tenant, and takes that entry out of Redis.
+async fn stored_sample(world: &mut World, server: &Server, text: Option<&str>) -> Step<Sample> {
+    let id = format!("specimen{}", world.state.get::<Register>().tenants.len());
+    registered::register_tenant(world, server, &id, text).await?;
+    let elsewhere = || Failure::skipped(format!("{server} does not store its tenants under {}", server.key("*")));
+    let json = world.stored_tenant(server, &id).await?.ok_or_else(elsewhere)?;
+    world.in_database(server.database, &["DEL", &server.key(&id)]).await?;
+    Ok(Sample { tenant: world.registered_tenant(server, &id)?, id, json })
+}
 
-    async fn write_stranger(&mut self, server: &Server, sample: &Sample) -> Step {
-        self.in_database(server.database, &["SET", &format!("mcp:other:tenant:{STRANGER}"), &sample.json_for(STRANGER)]).await.map(drop)
-    }
+async fn write_stranger(world: &mut World, server: &Server, sample: &Sample) -> Step {
+    world.in_database(server.database, &["SET", &format!("mcp:other:tenant:{STRANGER}"), &sample.json_for(STRANGER)]).await.map(drop)
 }
 
 /// Reads this key in Redis. It must contain all data with which an earlier step registered the tenant.
@@ -107,8 +109,8 @@ impl World {
 #[then(expr = "database {int} holds the tenant {string} of the {string} server under {string}, with all its parameters")]
 async fn the_database_holds_the_tenant(world: &mut World, database: u64, tenant: String, server: String, key: String) -> Step {
     let mut failures = Vec::new();
-    for server in world.servers(&server).await? {
-        failures.extend(world.has_all_parameters(&server, &tenant, database, &key).await.err());
+    for server in server::running_servers(world, &server).await? {
+        failures.extend(has_all_parameters(world, &server, &tenant, database, &key).await.err());
     }
     Failure::all(failures)
 }
@@ -118,8 +120,8 @@ async fn the_database_holds_the_tenant(world: &mut World, database: u64, tenant:
 #[then(expr = "the {string} server has stored the tenant {string} as JSON with all its parameters")]
 async fn the_tenant_is_stored_as_json(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
-    for server in world.servers(&server).await? {
-        failures.extend(world.has_all_parameters(&server, &tenant, server.database, &server.key(&tenant)).await.err());
+    for server in server::running_servers(world, &server).await? {
+        failures.extend(has_all_parameters(world, &server, &tenant, server.database, &server.key(&tenant)).await.err());
     }
     Failure::all(failures)
 }
@@ -129,8 +131,8 @@ async fn the_tenant_is_stored_as_json(world: &mut World, server: String, tenant:
 #[then(expr = "the {string} server has stored the tenant {string} in database {int}")]
 async fn the_tenant_is_stored_in(world: &mut World, server: String, tenant: String, database: u64) -> Step {
     let mut failures = Vec::new();
-    for server in world.servers(&server).await? {
-        failures.extend(world.has_key(&server, database, &server.key(&tenant)).await.err());
+    for server in server::running_servers(world, &server).await? {
+        failures.extend(has_key(world, &server, database, &server.key(&tenant)).await.err());
     }
     Failure::all(failures)
 }
@@ -140,9 +142,9 @@ async fn the_tenant_is_stored_in(world: &mut World, server: String, tenant: Stri
 #[then(expr = "the {string} server has stored the tenant {string} in its own database")]
 async fn the_tenant_is_stored_in_its_own_database(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         let database = SERVERS.iter().find(|(name, ..)| *name == server.name).map_or(server.database, |(.., database)| *database);
-        failures.extend(world.has_key(&server, database, &server.key(&tenant)).await.err());
+        failures.extend(has_key(world, &server, database, &server.key(&tenant)).await.err());
     }
     Failure::all(failures)
 }
@@ -151,7 +153,7 @@ async fn the_tenant_is_stored_in_its_own_database(world: &mut World, server: Str
 /// Fix: Give the server the address and the password of Redis, and let it store each tenant at its registration.
 #[then(expr = "Redis eventually has the tenant {string} of the {string} server")]
 async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String) -> Step {
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         let (endpoint, key, client) = (world.endpoint(server.database).await?, server.key(&tenant), world.client().await?);
         let wait = Until::within(RECONNECT).every(Duration::from_millis(100));
         wait.met::<_, Failure, _>(format!("{key} to be in database {}", server.database), || async {
@@ -168,9 +170,9 @@ async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String)
 /// Fix: In the server's code, connect to Redis again after an error.
 #[then(expr = "the {string} server stores new tenants again within {int} seconds")]
 async fn the_server_stores_again(world: &mut World, server: String, seconds: u64) -> Step {
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         let (endpoint, client) = (world.endpoint(server.database).await?, world.client().await?);
-        let (register, values) = (server.invocation(Purpose::Register)?, world.tenant_values(&server, "later", None).await?);
+        let (register, values) = (server.invocation(Purpose::Register)?, backend::tenant_values(world, &server, "later", None).await?);
         let attempts = std::cell::Cell::new(0);
         let wait = Until::within(Duration::from_secs(seconds)).every(Duration::from_secs(2));
         wait.met::<_, Failure, _>(format!("{server} to use Redis again"), || async {
@@ -189,15 +191,15 @@ async fn the_server_stores_again(world: &mut World, server: String, seconds: u64
 /// Registers tenants, and writes 5,000 unrelated keys and another server's tenant to the same database.
 #[given(expr = "{int} tenants are registered at the {string} server, among other keys")]
 async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> Step {
-    for server in world.servers(&name).await? {
-        let sample = world.sample(&server, None).await?;
-        world.write_stranger(&server, &sample).await?;
-        world.load(server.database, Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEYS), OTHER_KEYS).await?;
+    for server in server::running_servers(world, &name).await? {
+        let sample = stored_sample(world, &server, None).await?;
+        write_stranger(world, &server, &sample).await?;
+        data::load(world, server.database, Load::command(&["SET", "cache:{}", "1"], 0..OTHER_KEYS), OTHER_KEYS).await?;
     }
-    for server in world.servers(&name).await? {
+    for server in server::running_servers(world, &name).await? {
         // Two backends show whether each tenant gets its own pool back.
         for (tenant, text) in (0..count).map(|number| format!("tenant{number}")).zip([DEFAULT_TEXT, "invoices"].into_iter().cycle()) {
-            world.register(&server, &tenant, Some(text)).await?;
+            registered::register_tenant(world, &server, &tenant, Some(text)).await?;
             world.state.get_mut::<Register>().numbered.push(server.tenant_key(&tenant));
         }
     }
@@ -207,16 +209,16 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
 /// Writes valid tenants directly to Redis, and damaged or foreign entries that the server must ignore.
 #[given(expr = "Redis holds {int} tenants of the {string} server, and some invalid entries")]
 async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> Step {
-    for server in world.servers(&server).await? {
-        let mut sample = world.sample(&server, None).await?;
+    for server in server::running_servers(world, &server).await? {
+        let mut sample = stored_sample(world, &server, None).await?;
         // An empty object must not be taken for the number's place.
         sample.json = sample.json.replace("{}", "{ }");
-        world.load(server.database, Load::command(&["SET", &server.key("t{}"), &sample.json_for("t{}")], 0..count), count).await?;
+        data::load(world, server.database, Load::command(&["SET", &server.key("t{}"), &sample.json_for("t{}")], 0..count), count).await?;
         for tenant in (0..count).map(|number| format!("t{number}")) {
             world.state.get_mut::<Register>().tenants.insert(server.tenant_key(&tenant), sample.tenant_for(&tenant)?);
             world.state.get_mut::<Register>().numbered.push(server.tenant_key(&tenant));
         }
-        world.write_stranger(&server, &sample).await?;
+        write_stranger(world, &server, &sample).await?;
         // All sort before the tenants.
         for [command, name, value] in [["SET", "a-damaged", "{\"tenant_id\": \"a-dam"], ["SET", "a-list", "[]"], ["RPUSH", "a-queue", "1"]]
         {
@@ -229,8 +231,8 @@ async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> S
 /// Writes a tenant directly to Redis, as a second instance of the server would.
 #[when(expr = "the tenant {string} of the {string} server is written to Redis by another server, with the text {string}")]
 async fn another_server_writes(world: &mut World, tenant: String, server: String, text: String) -> Step {
-    for server in world.servers(&server).await? {
-        let json = world.sample(&server, Some(&text)).await?.json_for(&tenant);
+    for server in server::running_servers(world, &server).await? {
+        let json = stored_sample(world, &server, Some(&text)).await?.json_for(&tenant);
         world.in_database(server.database, &["SET", &server.key(&tenant), &json]).await?;
     }
     Ok(())
@@ -241,7 +243,7 @@ async fn another_server_writes(world: &mut World, tenant: String, server: String
 #[then(expr = "the {string} server has these {int} tenants and no other")]
 async fn the_server_has_these_tenants(world: &mut World, server: String, count: usize) -> Step {
     world.premise(Premise::AtLeastOne("tenant"), count > 0);
-    for server in world.servers(&server).await? {
+    for server in server::running_servers(world, &server).await? {
         let of_server = world.state.get::<Register>().numbered.iter().filter(|(name, _)| *name == server.name);
         let tenants: Vec<String> = of_server.map(|(_, tenant)| tenant.clone()).collect();
         if tenants.len() != count {
@@ -250,15 +252,15 @@ async fn the_server_has_these_tenants(world: &mut World, server: String, count: 
         let called: Vec<&String> = tenants.iter().rev().step_by(count.div_ceil(MAX_CALLS).max(1)).collect();
         // All at once: the first call may make the server load the others.
         for tenant in &called {
-            world.has_key(&server, server.database, &server.key(tenant)).await?;
+            has_key(world, &server, server.database, &server.key(tenant)).await?;
             world.in_database(server.database, &["RENAME", &server.key(tenant), &format!("hidden:{tenant}")]).await?;
         }
         for tenant in &called {
             let not_loaded = |seen| server.violation(format!("{server} did not load {tenant:?} at its start. With the key hidden: {seen}"));
-            world.works_as_before(&server, tenant).await?.map_err(not_loaded)?;
+            calls::works_as_before(world, &server, tenant).await?.map_err(not_loaded)?;
             world.in_database(server.database, &["RENAME", &format!("hidden:{tenant}"), &server.key(tenant)]).await?;
         }
-        if matches!(world.call_for(&server, STRANGER).await?, Called::Done(answer) if contains(&answer, DEFAULT_TEXT)) {
+        if matches!(calls::call_for(world, &server, STRANGER).await?, Called::Done(answer) if contains(&answer, DEFAULT_TEXT)) {
             return Err(server.violation(format!("{server} has loaded {STRANGER:?}, a tenant of another server")));
         }
         world.stage.note(format!("{server} works for {} tenants while their keys are hidden", called.len()));
