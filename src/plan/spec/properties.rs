@@ -49,6 +49,8 @@ pub(crate) enum Property {
     RunsJob,
     /// It sends a Redis command to an addressee.
     SendsRedisCommand,
+    /// Its first two arguments are the method and the path of an HTTP request.
+    SendsHttpRequest,
     /// It leaves answers for the checks that follow.
     SendsRequest,
 
@@ -145,7 +147,8 @@ impl Property {
         named
     }
 
-    fn arguments(self, step: &Step) -> Option<Vec<&str>> {
+    /// All arguments of a step that has this property.
+    pub(crate) fn arguments(self, step: &Step) -> Option<Vec<&str>> {
         let groups = self.wording(step)?.pattern.captures(&step.value)?;
         // A string has a group for each kind of quotes, of which one matches.
         Some(groups.iter().skip(1).flatten().map(|group| group.as_str()).collect())

@@ -7,6 +7,7 @@ use std::sync::Arc;
 /// The same cases. The names of a team's own have no password of their features or manifests.
 pub(super) async fn hide_in_names(mut cases: Vec<Case>) -> Vec<Case> {
     for of_system in cases.chunk_by_mut(|one, other| Arc::ptr_eq(&one.subject, &other.subject)) {
+        // Our features are public, so their names hold no secret. A team's may.
         if of_system.iter().all(|case| case.is_generic() || case.is_built_in()) {
             continue;
         }

@@ -5,7 +5,7 @@ use crate::{
     scenario::steps::{
         Failure, Step,
         own::RustStep,
-        words::{Check, Command, GRAMMAR, Repetition, Scope, Subject, Which, unescaped},
+        words::{Check, Command, Repetition, Scope, Subject, Which, unescaped},
     },
 };
 use cucumber::gherkin::{self, StepType};
@@ -38,10 +38,10 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
             _ => require_key(&command, &repetition(step)?),
         };
     }
-    let strings = GRAMMAR.strings("{word} {string} is sent to the Service {string}{repetition}", &step.value).map_err(Failure::broken)?;
-    let Some((_, path)) = strings.first() else { return Ok(()) };
-    require_method(step.value.split(' ').next().unwrap_or_default())?;
-    require_path(path)
+    let arguments = Property::SendsHttpRequest.arguments(step).unwrap_or_default();
+    let [method, path, ..] = arguments[..] else { return Ok(()) };
+    require_method(method)?;
+    require_path(&unescaped(path))
 }
 
 fn checked_answers(step: &gherkin::Step) -> Option<Which> {

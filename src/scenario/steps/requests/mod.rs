@@ -91,7 +91,7 @@ pub(super) async fn ask_master(world: &mut World, command: &str) -> Step<Vec<Ans
     Box::pin(request.send(world, patience)).await
 }
 
-declare!(a_request_is_sent: SendsRequest, NeedsApplications, Names(3, "Service"));
+declare!(a_request_is_sent: SendsRequest, SendsHttpRequest, NeedsApplications, Names(3, "Service"));
 /// Sends an HTTP request with this method and path. A text below the step is the body, and a table has headers.
 #[given(expr = "{word} {string} is sent to the Service {string}{repetition}")]
 #[when(expr = "{word} {string} is sent to the Service {string}{repetition}")]
