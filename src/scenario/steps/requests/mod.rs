@@ -20,7 +20,7 @@ mod send;
 mod truth;
 mod typed;
 
-use self::redis::RedisRequest;
+use self::redis::{RedisRequest, forget_last_write};
 use crate::{
     manifest::{ObjectKey, Place},
     plan::spec::declare,
@@ -170,6 +170,9 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
     let was_sent_alone = next.is_some_and(|step| RustStep::of(step).is_some());
     let next = next_check(world);
     let patience = patience(world, next.as_ref());
+    if !matches!(action, Action::Redis(_)) {
+        forget_last_write(world);
+    }
     let request = Request { action, repetition };
     // If this one fails, the team's code must not get the answers to an earlier one.
     world.state.get_mut::<Requests>().last = None;

@@ -192,7 +192,7 @@ impl RedisRequest {
     async fn keeps_connection(&self, world: &mut World, client: &Client, all: &[Receiver]) -> Step<bool> {
         let is_awaited = world.stage.case.scenario.steps.iter().skip(world.step + 1).any(sends_wait);
         let Some(first) = all.first().filter(|_| is_awaited) else {
-            world.state.get_mut::<LastWrite>().0 = None;
+            forget_last_write(world);
             return Ok(false);
         };
         let info = client.command_within(&first.endpoint, &["COMMAND", "INFO", &self.command.name()], first.limits).await?;
@@ -212,6 +212,11 @@ impl RedisRequest {
             _ => Err(no_write_before(&self.command)),
         }
     }
+}
+
+/// Any other request may write on a connection of its own, which a `WAIT` would not count.
+pub(super) fn forget_last_write(world: &mut World) {
+    world.state.get_mut::<LastWrite>().0 = None;
 }
 
 fn sends_wait(step: &gherkin::Step) -> bool {

@@ -95,6 +95,10 @@ fn loose(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ").replace(": ", ":")
 }
 
+fn begins_a_word(text: &str, wanted: &str) -> bool {
+    text.match_indices(wanted).any(|(start, _)| !text[..start].ends_with(|letter: char| letter.is_alphanumeric() || letter == '_'))
+}
+
 fn not_found(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     let text = &seen.value.text;
     let is_bare = wanted.trim_matches(is_syntax).len() == wanted.len() || wanted.contains(':');
@@ -104,7 +108,7 @@ fn not_found(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     if answer.standard_error.contains(wanted) {
         return Truth::unknown("standard error has this text, and is no part of the answer; end the command with 2>&1 or 2>/dev/null");
     }
-    if is_bare && loose(text).contains(&loose(wanted)) {
+    if is_bare && begins_a_word(&loose(text), &loose(wanted)) {
         return Truth::vacuous("it has this text with other capitals, quotes or spaces; write it as it is");
     }
     if wanted.trim_matches('*').contains(char::is_alphanumeric) && wanted.contains('*') && Glob::stars(&format!("*{wanted}*")).matches(text)
@@ -113,7 +117,7 @@ fn not_found(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     }
     let name = wanted.split(':').next().unwrap_or(wanted);
     let names_a_field = wanted.contains([':', '_']) || lines::section_of(name).is_some();
-    if seen.is_whole && answer.origin.kind.is("INFO") && names_a_field && !text.contains(name) {
+    if seen.is_whole && answer.origin.kind.is("INFO") && names_a_field && !text.lines().any(|line| line.starts_with(name)) {
         return lines::presence_in_info(text, name);
     }
     if answer.origin.kind.is("INFO ROLE") && ["replica", "primary"].contains(&wanted.trim_start_matches("role:")) {
