@@ -5,6 +5,7 @@ use crate::{
     plan::spec::{Property, declare},
     scenario::steps::{
         Failure, Premise, Step, World,
+        client_pods::client_or_new,
         faults::{Persistence, REAL_TIME, RECONNECT},
         stage::admission::admit_clients,
         survival::{diagnose, recovered_run, unless_stalled},
@@ -17,7 +18,6 @@ use crate::{
         traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply},
         view::ProblemKind,
     },
-    targets::Target,
 };
 use cucumber::{given, then, when};
 use serde_json::Value;
@@ -78,14 +78,6 @@ impl Data {
     pub(super) fn has_client(&self, client: &Arc<Client>) -> bool {
         self.client.as_ref().is_some_and(|known| Arc::ptr_eq(known, client) && !known.has_ended())
     }
-
-    /// The known client, or a new one if its pod or its connection has ended.
-    pub(super) async fn client_or_new(known: Option<Arc<Client>>, target: Arc<dyn Target>, namespace: &str) -> Step<Arc<Client>> {
-        match known {
-            Some(client) if !client.has_ended() => Ok(client),
-            _ => Ok(Arc::new(Client::attach(target, namespace).await?)),
-        }
-    }
 }
 
 impl World {
@@ -95,7 +87,7 @@ impl World {
         if admit_clients(target.as_ref(), &namespace).await? {
             self.stage.note("clients are let in by network policies of their own, beside those of the manifests");
         }
-        let client = Data::client_or_new(self.data.client.take(), target, &namespace).await?;
+        let client = client_or_new(self.data.client.take(), target, &namespace).await?;
         Ok(Arc::clone(self.data.client.insert(client)))
     }
 

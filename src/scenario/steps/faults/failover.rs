@@ -5,7 +5,6 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, Step, World,
-        data::none_is_lost,
         faults::{a_fault_is_healed, fault_began, inject_fault, recovery_is_due},
         redis::sentinels,
         survival::{diagnose, unless_stalled},
@@ -340,8 +339,7 @@ async fn rejoins_its_shard(world: &mut World) -> Step {
     let wait = Until::within(world.stage.start_limit()?).every(Duration::from_millis(250));
     wait.met::<_, Failure, _>(format!("{} to follow the new master", old.pod), poll).await?;
     world.stage.note(format!("{} follows again", old.pod));
-    drop(run);
-    none_is_lost(world, &comparison).await
+    if comparison.is_whole() { Ok(()) } else { Err(diagnose::lost(world, &run, comparison.to_string()).await) }
 }
 
 declare!(each_pod_is_deleted: InjectsFault);
