@@ -21,6 +21,30 @@ const STRING: (&str, &str) = ("{string}", r#"("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*
 const WORD: (&str, &str) = ("{word}", r"(\S+)");
 const INT: (&str, &str) = ("{int}", r"(-?[0-9]+)");
 
+/// What a definition advises if one of its checks is violated: a line `Fix: …` or `Unsafe fix: …` below its name.
+#[derive(Clone, Debug)]
+pub(crate) struct FixLine {
+    pub(crate) text: String,
+    /// Rolling it out cannot lose data.
+    pub(crate) is_safe: bool,
+}
+
+/// The explanation and the fixes in the text below a name. A fix goes on until the next one begins.
+fn described(description: &str) -> (String, Vec<FixLine>) {
+    let mut explanation = String::new();
+    let mut fixes = Vec::new();
+    for mut line in description.lines().map(str::trim) {
+        if let Some((mark @ ("Fix" | "Unsafe fix"), rest)) = line.split_once(':') {
+            fixes.push(FixLine { text: String::new(), is_safe: mark == "Fix" });
+            line = rest;
+        }
+        let text = fixes.last_mut().map_or(&mut explanation, |fix| &mut fix.text);
+        *text = text.split_whitespace().chain(line.split_whitespace()).collect::<Vec<_>>().join(" ");
+    }
+    fixes.retain(|fix| !fix.text.is_empty());
+    (explanation, fixes)
+}
+
 /// A step that stands for other steps.
 #[derive(Clone, Debug)]
 pub(crate) struct Definition {
@@ -28,8 +52,9 @@ pub(crate) struct Definition {
     pub(crate) name: String,
     /// As Cucumber writes it: `the basket {string} holds {word} items`.
     pub(crate) expression: String,
-    /// The text below the name, on one line.
+    /// The text below the name, on one line and without its fixes.
     pub(crate) explanation: String,
+    fixes: Vec<FixLine>,
     pub(crate) place: Place,
     /// Those that it can be used with. The first is that of its first step.
     pub(crate) keywords: Vec<&'static str>,
@@ -128,12 +153,14 @@ impl Definition {
             }
         }
 
+        let (explanation, fixes) = described(scenario.description.as_deref().unwrap_or_default());
         let mut keywords = vec!["Given", "When", "Then"];
         keywords.sort_by_key(|word| *word != keyword(first.ty));
         Ok(Self {
             name: name.clone(),
             expression,
-            explanation: scenario.description.as_deref().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" "),
+            explanation,
+            fixes,
             place: place_in(file, scenario.position),
             keywords,
             steps: scenario.steps.clone(),
@@ -158,13 +185,23 @@ impl Definition {
         !PARAMETER.is_match(&step.value)
     }
 
-    /// Its steps with the values in the text of a use.
-    pub(super) fn steps_for(&self, text: &str) -> impl Iterator<Item = gherkin::Step> {
+    /// Each parameter with its value in the text of a use.
+    fn values_in(&self, text: &str) -> Vec<(&str, String)> {
         let groups = self.pattern.captures(text);
         let written = groups.iter().flat_map(Captures::iter).skip(1).flatten();
-        let values: Vec<(&str, String)> = iter::zip(&self.parameters, written)
+        iter::zip(&self.parameters, written)
             .map(|((name, is_quoted), value)| (name.as_str(), if *is_quoted { unquoted(value.as_str()) } else { value.as_str().into() }))
-            .collect();
+            .collect()
+    }
+
+    /// Its fixes with the values in the text of a use.
+    pub(super) fn fixes_for(&self, text: &str) -> Vec<FixLine> {
+        self.fixes.iter().map(|fix| FixLine { text: filled(&fix.text, &self.values_in(text), |_| None), is_safe: fix.is_safe }).collect()
+    }
+
+    /// Its steps with the values in the text of a use.
+    pub(super) fn steps_for(&self, text: &str) -> impl Iterator<Item = gherkin::Step> {
+        let values = self.values_in(text);
         self.steps.iter().cloned().map(move |mut step| {
             step.value = filled(&step.value, &values, open_quote);
             texts_below(&mut step).for_each(|text| *text = filled(text, &values, |_| None));
@@ -202,7 +239,7 @@ fn unquoted(string: &str) -> String {
 /// The text with the values of its parameters. A value cannot close the quote that `quote_after` finds open.
 fn filled(text: &str, values: &[(&str, String)], quote_after: fn(&str) -> Option<char>) -> String {
     let value = |found: &Captures<'_>| {
-        let value = values.iter().find(|(name, _)| *name == &found[1]).map_or("", |(_, value)| value.as_str());
+        let value = values.iter().find(|(name, _)| *name == &found[1]).map_or(&found[0], |(_, value)| value.as_str());
         quote_after(&text[..found.get_match().start()])
             .map_or_else(|| value.to_owned(), |quote| value.replace(quote, &format!("\\{quote}")))
     };

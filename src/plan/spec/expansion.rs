@@ -2,7 +2,7 @@
 
 use super::{
     Property, Scenario, SpecError,
-    definitions::{Definition, built_in},
+    definitions::{Definition, FixLine, built_in},
     intent::as_meant,
     place_in,
 };
@@ -52,6 +52,8 @@ impl fmt::Display for Line {
 struct Origin {
     lines: Vec<Line>,
     role: StepType,
+    /// Those of the outermost definition that has any.
+    fixes: Vec<FixLine>,
 }
 
 /// The steps of a scenario, with each use of a definition replaced by its steps. It reads like a `Vec` of them.
@@ -66,6 +68,14 @@ impl StepList {
     /// What a step is for in its scenario. All steps below a `Given` are preconditions, and none below a `When` is a check of the guarantee.
     pub(crate) fn role(&self, index: usize) -> StepType {
         self.origins[index].as_ref().map_or(self.steps[index].ty, |origin| origin.role)
+    }
+
+    /// What the definitions of a step advise. A step that only prepares a check gets none of it.
+    pub(crate) fn fixes(&self, index: usize) -> &[FixLine] {
+        match self.origins.get(index) {
+            Some(Some(origin)) if self.steps[index].ty == StepType::Then => &origin.fixes,
+            _ => &[],
+        }
     }
 
     /// Each step with its [`Self::role`].
@@ -152,7 +162,7 @@ pub(crate) fn expand<'s>(
     let mut expansion = Expansion { own, plain: StepList::default(), open: Vec::new(), steps: 0, bytes: 0 };
     for step in &as_meant(steps.into_iter().cloned(), own) {
         let first = expansion.plain.len();
-        expansion.add(step.clone(), Origin { lines: vec![Line::of(step, file)], role: step.ty }, false)?;
+        expansion.add(step.clone(), Origin { lines: vec![Line::of(step, file)], role: step.ty, fixes: Vec::new() }, false)?;
         expansion.plain.steps[first..].iter_mut().for_each(|plain| plain.position = step.position);
     }
     Ok(expansion.plain)
@@ -216,6 +226,9 @@ impl Expansion<'_> {
             let mut below = origin.clone();
             if below.role == StepType::Then || inner.ty == StepType::Given {
                 below.role = inner.ty;
+            }
+            if below.fixes.is_empty() {
+                below.fixes = definition.fixes_for(&step.value);
             }
             below.lines.extend((!own.is_empty()).then(|| Line::of(&inner, &definition.place.file)));
             self.add(inner, below, own.is_empty())?;

@@ -7,7 +7,7 @@ use crate::{
     report::Event,
     scenario::{
         case::Case,
-        steps::{BoundStep, Failure, Step, World, fix_of_step, recommendations, requests::saw},
+        steps::{BoundStep, Failure, Step, World, recommendations, requests::saw, with_fix},
     },
     verdicts::{Cause, Outcome},
 };
@@ -93,7 +93,7 @@ fn end_of_draft(scenario: &Scenario) -> End {
 
 /// The failure in the light of the stand-ins, with the fix that its step names.
 pub(super) fn explain(world: &World, step: &BoundStep, failure: Failure) -> Failure {
-    world.explained(failure).or_fixed_by(world.fitting(&fix_of_step(step)))
+    with_fix(world, step, world.explained(failure))
 }
 
 /// Ends the scenario with the failure, unless the step is only recommended. Says whether the next step runs.

@@ -63,8 +63,15 @@ fn fitting(changes: &[Change], holds: impl Fn(&str) -> bool) -> Option<Fix> {
     Fix::joined(fixes)
 }
 
+/// The failure of the present step with its fix: that of its definition, else its own, else that of its doc comment.
+pub(crate) fn with_fix(world: &World, step: &BoundStep, failure: Failure) -> Failure {
+    let lines = world.stage.case.scenario.steps.fixes(world.step).iter();
+    let defined: Vec<_> = lines.map(|line| Change { conditions: Vec::new(), fix: Fix::advice(line.text.clone(), line.is_safe) }).collect();
+    failure.rather_fixed_by(world.fitting(&defined)).or_fixed_by(world.fitting(&fix_of_step(step)))
+}
+
 /// The changes that the step names, with its parameters filled in.
-pub(crate) fn fix_of_step(step: &BoundStep) -> Vec<Change> {
+fn fix_of_step(step: &BoundStep) -> Vec<Change> {
     let mut changes = split(doc_comment(step.function.location)).1;
     // A string has a group for each kind of quotes: `__0_0` and `__0_1`.
     let groups = step.context.matches.get(1..).unwrap_or_default();

@@ -160,6 +160,14 @@ impl Failure {
         Self { fix: self.fix.or(fix.filter(|_| self.cause.is_none()).map(Box::new)), ..self }
     }
 
+    /// Replaces the change of a violated check.
+    pub(super) fn rather_fixed_by(mut self, fix: Option<Fix>) -> Self {
+        if fix.is_some() && self.is_violation() && self.cause.is_none() {
+            self.fix = fix.map(Box::new);
+        }
+        self
+    }
+
     pub(super) fn fix(&self) -> Option<&Fix> {
         self.fix.as_deref()
     }

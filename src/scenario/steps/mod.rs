@@ -26,7 +26,7 @@ mod traits;
 pub(crate) mod words;
 mod world;
 
-pub(crate) use advice::{Advice, fix_of_step};
+pub(crate) use advice::{Advice, with_fix};
 pub(crate) use failure::Circumstance;
 pub use failure::{Failure, Step};
 pub(crate) use functions::{BoundStep, Function};

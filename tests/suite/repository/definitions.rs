@@ -103,3 +103,24 @@ fn a_draft(#[case] name: &str, #[case] exit: i32, #[case] ending: &str) {
     repository.shell("cat html").is(0, &remedies);
     repository.shell("cat junit").is(0, &[&remedies[..], &["skipped=\"2\""]].concat());
 }
+
+#[test]
+fn a_definition_gives_its_own_advice() {
+    let repository = shop("Given the manifests\nThen the pod is called cache");
+    repository.shell("sed -i '/Scenario: the pod is called/a Fix: Call the <kind> <name>,\\nas clients expect.' features/words/*").passes();
+    repository.run("verify shop").is(1, &["Call the <kind> cache, as clients expect."]);
+}
+
+#[rstest]
+#[case::other_units(r#"Redis requests "100m" of cpu and "1024Mi" of memory"#, 0, "holds")]
+#[case::other_digits(r#"Redis is limited to "1" of cpu and "1Gi" of memory"#, 0, "holds")]
+#[case::other_amount(r#"Redis is limited to "500m" of cpu and "1Gi" of memory"#, 1, "`500m`")]
+#[case::missing(r#"the Redis container has "5" at "/livenessProbe/periodSeconds""#, 1, "containers/1/livenessProbe")]
+#[case::mistyped(r#"the field "/resource" of the Redis container is absent"#, 3, "such a field")]
+#[case::no_field(r#"the Redis container contains "busybox""#, 3, "JSON pointer")]
+fn a_check_reads_the_redis_container(#[case] step: &str, #[case] exit: i32, #[case] text: &str) {
+    let repository = shop(&format!("Given the manifests\nThen {step}"));
+    let resources = r#"resources: {requests: {cpu: 0.1, memory: 1Gi}, limits: {cpu: "1.0", memory: 1073741824}}"#;
+    repository.shell(&format!("sed -i 's/containers: .{{/&name: first, image: busybox}}, {{{resources}, /' k8s/redis.yaml")).passes();
+    repository.run("verify shop").is(exit, &[text]);
+}

@@ -8,7 +8,7 @@ pub(crate) mod pods;
 mod secrets;
 
 use crate::{
-    manifest::{ImageRef, ManifestSet, Object, ObjectKey, Quantity, Workload, roles::Volume},
+    manifest::{ImageRef, ManifestSet, Object, ObjectKey, Workload, roles::Volume},
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
@@ -23,31 +23,6 @@ use serde_json::Value;
 fn redis(world: &mut World) -> Step<(Object, Redis)> {
     world.asks_one_workload()?;
     Ok((world.stage.redis_object()?, world.stage.redis()?))
-}
-
-/// Compares a quantity in the manifests: `0.1` is `100m`. The message of a violation begins with `what`.
-fn quantity_is(object: &Object, pointer: &str, expected: &str, what: &str) -> Step {
-    let found = object.at(pointer);
-    if found
-        .and_then(|found| Quantity::of(found).ok())
-        .is_some_and(|found| expected.parse().is_ok_and(|expected: Quantity| expected == found))
-    {
-        return Ok(());
-    }
-    let found = found.map_or_else(|| "missing".into(), |found| found.to_string().replace('"', ""));
-    Err(Failure::violated_at(object.place_of(pointer), format!("{what} {found} and not {expected}")))
-}
-
-/// Compares the `requests` or the `limits` of the Redis container.
-fn resources_are(world: &mut World, list: &str, cpu: &str, memory: &str) -> Step {
-    let (workload, redis) = redis(world)?;
-    let check = |(name, expected): (&str, &str)| {
-        let pointer = format!("{}/resources/{list}/{name}", redis.container_pointer());
-        let failure = quantity_is(&workload, &pointer, expected, &format!("resources.{list}.{name} is")).err()?;
-        let change = format!("Set `resources.{list}.{name}` to `{expected}`.");
-        Some(if (list, name) == ("limits", "memory") { failure.unsafely_fixed_by(change) } else { failure.fixed_by(change) })
-    };
-    Failure::all([("cpu", cpu), ("memory", memory)].into_iter().filter_map(check))
 }
 
 declare!(redis_mounts_the_claim: Names(1, "claim"));
@@ -153,20 +128,6 @@ async fn its_image_is(world: &mut World, image: String) -> Step {
     let pointer = format!("{}/image", redis.container_pointer());
     let found = workload.str_at(&pointer).unwrap_or("missing");
     Err(Failure::violated_at(workload.place_of(&pointer), format!("its image is {found}")))
-}
-
-/// Compares `resources.requests` of the Redis container with these amounts, such as `100m` and `256Mi`.
-/// Fix: Set `resources.requests` to `cpu: {1}` and `memory: {2}`.
-#[then(expr = "Redis requests {string} of cpu and {string} of memory")]
-async fn redis_requests(world: &mut World, cpu: String, memory: String) -> Step {
-    resources_are(world, "requests", &cpu, &memory)
-}
-
-/// Compares `resources.limits` of the Redis container with these amounts, such as `500m` and `512Mi`.
-/// Unsafe fix: Set `resources.limits` to `cpu: {1}` and `memory: {2}`.
-#[then(expr = "Redis is limited to {string} of cpu and {string} of memory")]
-async fn redis_is_limited_to(world: &mut World, cpu: String, memory: String) -> Step {
-    resources_are(world, "limits", &cpu, &memory)
 }
 
 /// The word is `liveness`, `readiness` or `startup`. The numbers are initial delay, period and timeout in seconds.

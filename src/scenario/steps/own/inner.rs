@@ -8,7 +8,7 @@ use crate::{
     },
     scenario::{
         protocol::Refusal,
-        steps::{BoundStep, Failure, Step, World, fix_of_step, inspect, nearest, recommendations},
+        steps::{BoundStep, Failure, Step, World, inspect, nearest, recommendations, with_fix},
     },
     verdicts::{Qualifier, finding::Finding},
 };
@@ -72,7 +72,7 @@ fn bind_step(world: &World, step: &gherkin::Step, own: &[Definition]) -> Result<
 async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> Step {
     world.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
     let unmet = world.grounds.unmet.len();
-    bound.call(world).await.map_err(|failure| failure.or_fixed_by(world.fitting(&fix_of_step(bound))))?;
+    bound.call(world).await.map_err(|failure| with_fix(world, bound, failure))?;
     world.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
 }
 

@@ -13,7 +13,7 @@ use crate::{
     scenario::steps::{
         Failure, Step, World,
         survival::unless_stalled,
-        words::{Check, Comparison, Part, Repetition, Subject, Wait, Which},
+        words::{Check, Comparison, Part, Reading, Repetition, Subject, Wait, Which},
     },
 };
 use cucumber::{gherkin::StepType, given, then};
@@ -27,8 +27,13 @@ declare!(check: Lasts);
 #[given(expr = "{part}{subject} {comparison}{wait}")]
 #[then(expr = "{part}{subject} {comparison}{wait}")]
 async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comparison, wait: Wait) -> Step {
-    let check = Check { part, subject, comparison, wait };
+    let mut check = Check { part, subject, comparison, wait };
     check.validate().map_err(Failure::broken)?;
+    if check.subject == Subject::Reading(Reading::Container) {
+        // The answer is its whole workload, which has the lines, the schema and the defaults.
+        world.asks_one_workload()?;
+        check.look_below(world.stage.redis()?.container_pointer());
+    }
     let mut exchange = match &check.subject {
         Subject::Answers(which) => last(world, *which)?,
         Subject::Reading(reading) => {

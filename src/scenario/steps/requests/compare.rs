@@ -106,7 +106,8 @@ fn is_same_scalar(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
     let is_number = matches!(seen.value.shape, Shape::Number);
     let has_units = seen.meaning.unit != Unit::Unknown || kind.document().is_some();
     // In quotes, "48mb" is a size only where sizes are expected, and "7.1" is not "7.10".
-    let is_quantity = has_units && (wanted.has_unit() || text.ends_with(['i', 'm']));
+    let is_resource = ["cpu", "memory"].contains(&seen.name.as_str()) || text.ends_with(['i', 'm']);
+    let is_quantity = has_units && (wanted.has_unit() || is_resource);
     let are_amounts = Value::is_amount(text) && Value::is_amount(&wanted.text);
     if are_amounts && (wanted.is_number || is_number || is_quantity) {
         return wanted.compare(text, seen.meaning.unit, seen.units).map_or_else(Truth::unknown, |order| order.is_eq().into());

@@ -7,7 +7,7 @@ use super::{
     typed::Typed,
 };
 use crate::{
-    manifest::{Place, decode, only_document},
+    manifest::{Object, Place, decode, only_document},
     scenario::steps::{
         Failure, Step, World,
         application::workloads,
@@ -25,6 +25,7 @@ use std::{io::ErrorKind, path::Path, sync::Arc, time::Duration};
 pub(super) async fn read(world: &mut World, reading: &Reading, may_be_absent: bool, patience: Duration) -> Step<Vec<Answer>> {
     let (setting, to) = match reading {
         Reading::Object(name) => return object(world, name, may_be_absent).map(|answer| vec![answer]),
+        Reading::Container => return Ok(vec![of_object(&world.stage.redis_object()?)]),
         Reading::File(name) => return file(world, name, may_be_absent).await.map(|answer| vec![answer]),
         Reading::Log(Addressee::Workload(name)) => return log_of_workload(world, name).await.map(|answer| vec![answer]),
         Reading::Log(to) => (None, to),
@@ -63,10 +64,13 @@ fn object(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
         let absent = missing(format!("object {name}"), world.stage.place_of_field(""), doubt_about_name(&set, name));
         return if may_be_absent { Ok(absent) } else { Err(Failure::violated(format!("the manifests have no object {name}"))) };
     }
-    let object = names::only("object", name, &set.objects.iter().collect::<Vec<_>>())?;
+    names::only("object", name, &set.objects.iter().collect::<Vec<_>>()).map(of_object)
+}
+
+fn of_object(object: &Object) -> Answer {
     let origin =
         Origin { title: object.key().to_string(), place: Some(object.place.clone()), kind: Kind::Object(Arc::new(object.clone())) };
-    Ok(origin.typed(written(object)))
+    origin.typed(written(object))
 }
 
 /// A file below the repository's root. One of YAML or JSON has fields with lines.

@@ -244,6 +244,8 @@ pub(super) enum Reading {
     Setting(String, Addressee),
     Log(Addressee),
     Object(String),
+    /// The container of Redis in the manifests.
+    Container,
     File(String),
 }
 
@@ -260,6 +262,7 @@ forms!(Subject = "subject", next {
     "the setting {string} of {addressee}" => Self::Reading(Reading::Setting(next.string(), next.parse()?)),
     "the log of {addressee}" => Self::Reading(Reading::Log(next.parse()?)),
     "the object {string}" => Self::Reading(Reading::Object(next.string())),
+    "the Redis container" => Self::Reading(Reading::Container),
     "the file {string}" => Self::Reading(Reading::File(next.string())),
 });
 
@@ -371,7 +374,11 @@ impl Check {
         const AMBIGUOUS: &str = "the unit m is ambiguous here; write minutes or mb";
         let is_of_answers = matches!(self.subject, Subject::Answers(which) if which != Which::Number);
         let is_about_whole = self.comparison.is_about_status() || matches!(self.comparison, Comparison::HasAt(..));
+        let has_pointer = matches!(self.looks_at(), Part::Field(name) if name.starts_with('/'));
         let problem = match (&self.part, &self.comparison) {
+            _ if self.subject == Subject::Reading(Reading::Container) && !has_pointer => {
+                "name a field by its JSON pointer, such as: the field \"/image\" of the Redis container"
+            }
             (Part::Header(_) | Part::Duration, _) if !is_of_answers => "only an answer has a header or a duration",
             (_, comparison) if comparison.is_about_status() && !is_of_answers => "only an answer has a status; compare the value instead",
             (part, _) if *part != Part::Whole && is_about_whole => "this comparison is about the whole answer; leave the part out",
@@ -394,6 +401,13 @@ impl Check {
     pub(super) fn forbids_a_status(&self) -> bool {
         matches!(self.subject, Subject::Answers(Which::Count(0, _)))
             && matches!(self.comparison, Comparison::Error(_) | Comparison::Status(_))
+    }
+
+    /// Makes the pointer of its field begin at `parent`.
+    pub(super) fn look_below(&mut self, parent: &str) {
+        if let (Part::Field(pointer), _) | (_, Comparison::HasAt(_, pointer)) = (&mut self.part, &mut self.comparison) {
+            pointer.insert_str(0, parent);
+        }
     }
 
     /// The part that is compared.
