@@ -19,6 +19,7 @@ mod own_systems;
 mod procedures;
 mod secrets;
 mod start;
+mod supplied;
 mod ticks;
 mod unknown;
 mod uses;

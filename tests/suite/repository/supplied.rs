@@ -1,0 +1,65 @@
+//! What only a cluster's own controllers supply: the policies of a network plugin, and the keys that an operator merges.
+
+use super::Repository;
+
+const SHOP: &str = "apiVersion: v1
+kind: Pod
+metadata: {name: redis, labels: {app: redis}}
+spec: {containers: [{name: redis, image: 'redis:7', args: [--protected-mode, 'no'], env: []}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: redis}
+spec: {selector: {app: redis}, ports: [{port: 6379}]}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web, labels: {app: web}}
+spec: {containers: [{name: web, image: example.org/web, env: [{name: REDIS_URL, value: 'redis://redis'}]}]}
+";
+const DENY_ALL: &str = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: deny}\nspec: {podSelector: {}}\n";
+const CILIUM: &str = "apiVersion: cilium.io/v2
+kind: CiliumNetworkPolicy
+metadata: {name: allow}
+spec: {endpointSelector: {}, ingress: [{fromEndpoints: [{}]}]}
+";
+const MERGED: &str = "apiVersion: v1
+kind: Secret
+metadata: {name: login}
+stringData: {user: shop}
+---
+apiVersion: external-secrets.io/v1
+kind: ExternalSecret
+metadata: {name: vault}
+spec: {target: {name: login, creationPolicy: Merge}, data: [{secretKey: token, remoteRef: {key: shop}}]}
+";
+
+#[test]
+fn a_client_that_a_cilium_policy_may_admit_is_not_called_blocked() {
+    let repository = Repository::of(&[("k8s/shop.yaml", SHOP), ("k8s/deny.yaml", DENY_ALL), ("k8s/allow.yaml", CILIUM)]);
+    repository.run("check .").passes();
+    repository.run("verify . --event container-killed").is(0, &["CiliumNetworkPolicy"]);
+    repository.shell("rm k8s/allow.yaml").passes();
+    repository.run("check .").is(1, &["client-blocked"]);
+}
+
+#[test]
+fn a_step_about_policies_is_not_tested_beside_a_cilium_policy() {
+    let feature = "Feature: F\n@SHOP-1\nRule: R\nScenario: s\nGiven Redis runs\nThen only the workloads that use Redis reach it\n";
+    let repository = Repository::of(&[
+        ("redis-conformance.yaml", "systems: {shop: {features: shop.feature, manifests: k8s}}\n"),
+        ("shop.feature", feature),
+        ("k8s/shop.yaml", SHOP),
+        ("k8s/allow.yaml", CILIUM),
+    ]);
+    repository.run("verify shop").is(4, &["CiliumNetworkPolicy"]);
+}
+
+#[test]
+fn a_key_that_an_external_secret_merges_is_no_fault() {
+    let shop = SHOP.replace("env: []", "env: [{name: TOKEN, valueFrom: {secretKeyRef: {name: login, key: token}}}]");
+    let repository = Repository::of(&[("k8s/shop.yaml", &shop), ("k8s/login.yaml", MERGED)]);
+    let checked = repository.run("check .");
+    assert!(checked.code == 0 && !checked.output.contains("reference-missing"), "{}", checked.output);
+    repository.run("verify . --event container-killed").is(4, &["operator", "--with"]);
+}
