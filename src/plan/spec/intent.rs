@@ -98,13 +98,13 @@ fn above_steps(line: &str, begins_sentence: bool, own: &[Definition]) -> Option<
     let line = tidied(line);
     let (first, rest) = line.split_once(' ')?;
     let is_keyword = STEP_KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(first.trim_end_matches(':')));
-    let is_known = || match line.strip_suffix('.') {
-        Some(_) => begins_sentence && nearest_keyword(first).is_some() && is_any_step(rest.trim_end_matches('.'), own),
+    let is_step = match rest.strip_suffix('.') {
+        Some(step) => begins_sentence && nearest_keyword(first).is_some() && is_any_step(step, own),
+        None if is_keyword && begins_sentence => true,
         // Its keyword may be missing, mistyped, or after the mark of a list.
         None => is_any_step(&line, &[]) || is_any_step(rest, own) || after_keyword(rest).is_some_and(|step| is_any_step(step, own)),
     };
-    (is_keyword && begins_sentence && !line.ends_with('.') || is_known())
-        .then_some("looks like a step, but is read as a description and would not run; begin it with Given, When or Then, or with # if it is a comment")
+    is_step.then_some("looks like a step, but is read as a description and would not run; begin it with Given, When or Then, or with # if it is a comment")
 }
 
 fn after_keyword(line: &str) -> Option<&str> {

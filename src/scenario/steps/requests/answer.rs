@@ -5,7 +5,7 @@ use crate::{
     base::redact::Redactor,
     manifest::{Object, Place},
     scenario::steps::words::{Command, Meaning, Nothing, Units},
-    survival::traffic::Tree,
+    survival::traffic::{self, Tree},
 };
 use serde_json::Value;
 use std::{collections::HashSet, sync::Arc, time::Duration};
@@ -15,6 +15,36 @@ const SHOWN: usize = 400;
 /// How the errors of Redis begin. `redis-cli` prints them, and exits with 0.
 const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT LOADING MASTERDOWN MISCONF MOVED NOAUTH NOGROUP \
     NOPERM NOQUORUM NOREPLICAS NOSCRIPT OOM READONLY TRYAGAIN WRONGPASS WRONGTYPE";
+/// The codes with which Redis refuses a command, whatever its keys hold.
+const REFUSALS: [&str; 14] = [
+    "ask ",
+    "busy ",
+    "clusterdown",
+    "crossslot",
+    "loading",
+    "masterdown",
+    "misconf",
+    "moved",
+    "noperm",
+    "noquorum",
+    "noreplicas",
+    "oom ",
+    "readonly",
+    "tryagain",
+];
+/// The same for errors with the code `ERR`.
+const WORDS_OF_REFUSAL: [&str; 10] = [
+    "unknown command",
+    "unsupported command",
+    "not allowed",
+    "disabled",
+    "protected config",
+    "immutable config",
+    "db index",
+    "no permissions",
+    "can't run this",
+    "exceeds maximum",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario::steps) enum Status {
@@ -42,6 +72,8 @@ pub(in crate::scenario::steps) enum ErrorOrigin {
     Syntax,
     /// A command that no Redis has.
     Name,
+    /// Nothing: Redis ran the command, and it failed, for example on a missing key.
+    Execution,
 }
 
 impl ErrorOrigin {
@@ -58,8 +90,10 @@ impl ErrorOrigin {
             Self::Syntax
         } else if begins_with(&["err unknown command"]) && is_made_up {
             Self::Name
-        } else {
+        } else if begins_with(&REFUSALS) || WORDS_OF_REFUSAL.iter().any(|words| error.contains(words)) {
             Self::Request
+        } else {
+            Self::Execution
         }
     }
 }
@@ -97,6 +131,7 @@ impl Status {
             }
             ErrorOrigin::Login => Some("the login failed, so the command was not tried; correct it, or write: is the error \"WRONGPASS\""),
             ErrorOrigin::Syntax => Some("Redis refuses these arguments, not the command; correct them"),
+            ErrorOrigin::Execution => Some("Redis accepted the command, and then it failed; if that is meant, write: is the error \"…\""),
             ErrorOrigin::Name => Some("no Redis has a command of this name; correct it"),
         }
     }
@@ -137,6 +172,10 @@ impl Kind {
 
     pub(super) fn setting(&self) -> Option<String> {
         if let Self::Setting(name) = self { Some(name.clone()) } else { self.command()?.setting() }
+    }
+
+    pub(super) fn has_cli(&self) -> bool {
+        matches!(self, Self::Script(script) if Command::has_cli(script))
     }
 
     /// Whether it is one of these Redis commands.
@@ -210,6 +249,11 @@ impl Origin {
             (_, Shape::Map(fields)) if command.setting().is_some() => self.setting(fields.first().map(|(_, value)| value.text.as_str())),
             _ => self.typed(whole.clone()),
         };
+        // It sends a denial as a text, which a step may also compare.
+        if command.is("ACL|DRYRUN") && whole.text != "OK" {
+            answer.status = Status::Error(ErrorOrigin::Request);
+            answer.is_expected_error = true;
+        }
         answer.value.alias = Some(whole.text.clone()).filter(|text| *text != answer.text);
         Answer { text: whole.text.clone(), reply: Some((whole, tree.flat().to_json())), ..answer }
     }
@@ -233,15 +277,24 @@ impl Origin {
         if code != 0 {
             return self.answer(Status::Exit(code), &[output, standard_error].concat());
         }
-        let has_cli = matches!(&self.kind, Kind::Script(script) if Command::has_cli(script));
+        let has_cli = self.kind.has_cli();
         let error = output.lines().map(|line| line.trim_start_matches("(error) ")).find(|line| has_cli && is_error_of_redis(line));
         let status = error.map_or(Status::Exit(0), |error| Status::PrintedError(ErrorOrigin::of(error, None)));
         let mut answer = Answer { standard_error: standard_error.into(), ..self.answer(status, output) };
         if let Some(value) = self.kind.setting().and_then(|name| answer.text.strip_prefix(&name)) {
             answer.value = Typed { alias: Some(answer.text.clone()), ..self.setting(Some(value.trim())).value };
         }
+        if let Some(command) = self.kind.command().filter(|command| status.is_success() && command.has_flat_list()) {
+            answer.value.shape = Typed::of_reply(&printed_list(output), command.layout()).shape;
+        }
         answer
     }
+}
+
+/// `redis-cli` prints each item on a line. An empty line is nil, and a single one is an empty list.
+fn printed_list(output: &str) -> Tree {
+    let item = |line: &str| Tree::Leaf(if line.is_empty() { traffic::Value::Nil } else { traffic::Value::Status(line.into()) });
+    Tree::List(output.lines().filter(|_| output != "\n").map(item).collect())
 }
 
 fn is_error_of_redis(line: &str) -> bool {

@@ -7,7 +7,7 @@ use super::{
     truth::Truth,
     typed::{Shape, Typed},
 };
-use crate::scenario::steps::words::{Comparison, Nothing, Unit, Value};
+use crate::scenario::steps::words::{Comparison, Meaning, Nothing, Unit, Value};
 use serde_json::Value as Json;
 use std::{cmp::Ordering, collections::BTreeSet};
 
@@ -17,12 +17,24 @@ pub(super) fn compare(comparison: &Comparison, seen: &Seen, answer: &Answer) -> 
     match comparison {
         Comparison::Is(wanted) | Comparison::HasAt(wanted, _) => is(wanted, seen, kind),
         Comparison::Present => is_present(&seen.value, seen, kind),
+        Comparison::Range(None, Some(high)) if !high.text.starts_with('-') && may_mean_no_limit(seen, kind) => {
+            Truth::unknown("this number may mean that there is no limit; send the plain command to Redis, or write: is between")
+        }
         Comparison::Range(low, high) => is_within(low.as_ref(), high.as_ref(), &seen.value, seen),
-        _ if is_nothing(&seen.value) => in_nothing(seen),
+        _ if is_nothing(&seen.value) => compared_with_nil(seen),
         Comparison::Contains(text) => search::contains(text, seen, answer),
         Comparison::Matches(pattern) => search::matches(pattern, seen, answer),
         _ => Truth::unknown("this comparison is not about a value"),
     }
+}
+
+/// Whether a number without a known meaning is one that often stands for "never" or "unlimited".
+fn may_mean_no_limit(seen: &Seen, kind: &Kind) -> bool {
+    let text = seen.value.text.as_str();
+    let words = if let Kind::Script(script) = kind { script.as_str() } else { "" };
+    let mut names = words.split(|letter: char| !letter.is_alphanumeric() && !"_-".contains(letter));
+    let is_suspect = ["-1", "-2"].contains(&text) || seen.is_whole && names.any(|name| Meaning::of_setting(name).special(text).is_some());
+    is_suspect && seen.meaning.special(text).is_none()
 }
 
 /// Nil, or a list of them.
@@ -30,7 +42,7 @@ fn is_nothing(value: &Typed) -> bool {
     matches!(value.shape, Shape::Nothing) || value.items().is_some_and(|items| !items.is_empty() && items.iter().all(is_nothing))
 }
 
-fn in_nothing(seen: &Seen) -> Truth {
+fn compared_with_nil(seen: &Seen) -> Truth {
     if seen.meaning.nothing == Nothing::Declined { Truth::No } else { Truth::vacuous(NOTHING_SEARCHED) }
 }
 
@@ -44,9 +56,9 @@ fn is(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
         return is(&Value { text: rest.into(), is_number: false }, seen, kind);
     }
     match &value.shape {
-        Shape::Nothing if ["", "nil", "null"].contains(&wanted.text.as_str()) => Truth::unknown("nil is no text; write: is absent"),
-        Shape::Nothing => in_nothing(seen),
-        _ if is_nothing(value) || matches!(meaning.nothing, Nothing::NoKey(text) if text == value.text) => in_nothing(seen),
+        Shape::Nothing if ["", "nil", "null"].contains(&wanted.text.as_str()) => Truth::unknown("nil is not a text; write: is absent"),
+        Shape::Nothing => compared_with_nil(seen),
+        _ if is_nothing(value) || matches!(meaning.nothing, Nothing::NoKey(text) if text == value.text) => compared_with_nil(seen),
         Shape::List(items) | Shape::Set(items) if items.len() == 1 && !items[0].has_parts() => {
             is(wanted, &Seen { value: items[0].clone(), name: seen.name.clone(), ..*seen }, kind)
         }
@@ -122,8 +134,8 @@ fn is_same_scalar(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
         _ if text.is_empty() && seen.is_whole && matches!(kind, Kind::Script(_) | Kind::Other | Kind::Log) => {
             Truth::vacuous(NOTHING_SEARCHED)
         }
-        _ if wanted.is_number => Truth::vacuous("it is no number; write the text in quotes"),
-        other if text.trim().eq_ignore_ascii_case(other.trim()) => {
+        _ if wanted.is_number => Truth::vacuous("it is not a number; write the text in quotes"),
+        other if kind.document().is_some() && text.trim().eq_ignore_ascii_case(other.trim()) => {
             Truth::vacuous("it differs only in capitals or spaces; write it as it is")
         }
         _ => Truth::No,
@@ -138,10 +150,11 @@ fn events(text: &str) -> BTreeSet<char> {
 fn is_within(low: Option<&Value>, high: Option<&Value>, value: &Typed, seen: &Seen) -> Truth {
     // A range with a negative end is about the special values themselves.
     let is_literal = low.iter().chain(&high).any(|end| end.text.starts_with('-'));
+    let has_item_for_each_key = seen.is_whole && seen.meaning.nothing != Nothing::Unknown;
     match &value.shape {
         Shape::Nothing => Truth::Neither,
         // The fields of `HTTL` and the values of `MGET`.
-        Shape::List(items) if !items.is_empty() && (items.len() == 1 || seen.meaning.nothing != Nothing::Unknown) && seen.is_whole => {
+        Shape::List(items) if items.len() == 1 || has_item_for_each_key => {
             Truth::of_each(items.iter().map(|item| is_within(low, high, item, seen)))
         }
         Shape::List(_) | Shape::Set(_) | Shape::Map(_) => Truth::unknown("it is not one number; compare a field of it or its length"),
@@ -157,7 +170,7 @@ fn is_within(low: Option<&Value>, high: Option<&Value>, value: &Typed, seen: &Se
 }
 
 fn is_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
-    let is_reply = matches!(kind, Kind::Command(_));
+    let is_reply = kind.command().is_some();
     let is_output = seen.is_whole && matches!(kind, Kind::Other | Kind::Script(_) | Kind::Log);
     let text = value.text.as_str();
     match (&value.shape, seen.meaning.nothing) {
@@ -177,15 +190,20 @@ fn is_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
         (_, Nothing::NoKey(_)) if seen.meaning.special(text).is_some() => {
             Truth::unknown("the key exists without an expiry; write: is -1, or send EXISTS")
         }
+        (_, Nothing::Nil) if seen.meaning.special(text).is_some() => {
+            Truth::unknown("the field is there, but it is not set; compare its value")
+        }
         (_, Nothing::Below(all)) => match text.parse::<usize>() {
             Ok(0) => Truth::No,
             Ok(count) if count < all => Truth::Neither,
             Ok(_) => Truth::Yes,
-            Err(_) => Truth::unknown("it is no count; compare its value"),
+            Err(_) => Truth::unknown("it is not a count; compare its value"),
         },
         (_, Nothing::Never) if text.is_empty() => Truth::No,
         (_, Nothing::Never) => Truth::unknown("it always has a value; compare that value"),
-        (shape, Nothing::Unknown) if (is_output || matches!(shape, Shape::Number)) && ["0", "-1", "-2", "false"].contains(&text) => {
+        (shape, Nothing::Unknown)
+            if (is_output || matches!(shape, Shape::Number)) && ["0", "-1", "-2", "false", "none", "(nil)"].contains(&text) =>
+        {
             Truth::unknown(format!("{text} may mean that there is nothing; compare the value"))
         }
         _ => Truth::Yes,

@@ -1,4 +1,4 @@
-//! Holds answers against a check. It sends nothing.
+//! Compares answers with a check. It sends nothing.
 
 use super::{
     answer::{Answer, ErrorOrigin, Kind, Origin, Status},
@@ -80,7 +80,9 @@ fn count(check: &Check, fits: &[Fit<'_>], least: usize, most: usize, redactor: &
     // An answer that fits in part, or that could not be read, might be one too many.
     let partial: Vec<_> = fits.iter().filter(|fit| fit.truth == Truth::Neither).collect();
     let are_too_few = fitting + unknown.len() < least;
-    if matches!(fits, [only] if only.answer.value.items().is_some()) && most > 0 && (least > 1 || !partial.is_empty()) {
+    let is_one_list = matches!(fits, [only] if only.answer.value.items().is_some());
+    let counts_items = most > 0 && (least > 1 || !partial.is_empty());
+    if is_one_list && counts_items {
         return Err(Failure::broken("this list is one answer; write: the answer contains, or: the length of the answer"));
     }
     if are_too_few || fitting + partial.len() > most {
@@ -173,7 +175,9 @@ fn has_status(check: &Check, answer: &Answer) -> Truth {
         Comparison::Error(text) if status.is_error() && answer.text.to_lowercase().contains(&text.to_lowercase()) => {
             Truth::unknown("the error has this text with other capitals; write it as it is")
         }
-        Comparison::Success if status.is_success() => Truth::Yes,
+        Comparison::Success if status.is_success() => {
+            answer.origin.kind.command().is_none_or(|command| !command.is_declined_by(&answer.text)).into()
+        }
         _ => wrong_arguments(answer).or(doubt.map(Truth::vacuous)).unwrap_or(Truth::No),
     }
 }

@@ -86,6 +86,14 @@ fn length(answer: &Answer) -> Selected {
         Shape::List(items) | Shape::Set(items) => (items.len(), Unit::Unknown),
         Shape::Map(fields) => (fields.len(), Unit::Unknown),
         Shape::Text if answer.origin.kind.is("CLIENT|LIST CLUSTER|NODES") => (answer.text.lines().count(), Unit::Unknown),
+        Shape::Text if answer.origin.kind.has_cli() && !answer.origin.kind.is("CONFIG|GET GET HGET") => {
+            return Err(Truth::unknown("this output may be a list or a number; send the command with: is sent to Redis"));
+        }
+        Shape::Text if answer.value.opened().is_some_and(|inner| inner.items().is_some()) => {
+            return Err(Truth::unknown(
+                "this text holds a list of JSON; send STRLEN for its size, or check that a field such as /2 is present",
+            ));
+        }
         Shape::Text => (answer.value.text.chars().count(), Unit::Size(1.0)),
         Shape::Nothing | Shape::Flag | Shape::Number => return Err(Truth::unknown("a number has no length; leave out: the length of")),
     };

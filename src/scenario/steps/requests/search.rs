@@ -5,50 +5,67 @@ use super::{
     lines, object,
     part::{NOTHING_SEARCHED, Seen, is_missing_hash},
     truth::Truth,
-    typed::{Shape, Typed},
+    typed::Shape,
 };
 use crate::base::glob::Glob;
-
-const WITHIN_A_WORD: &str = "it has this text only within a longer word or number; write the whole of it, or write: matches \"*…*\"";
 
 pub(super) fn contains(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     let value = &seen.value;
     // The name of a setting, and the base64 of a Secret, count only if they are asked for.
     let alias = value.alias.as_deref().filter(|alias| !seen.name.is_empty() && wanted.contains(&seen.name) || *alias == wanted);
     let text = alias.unwrap_or(&value.text);
+    let is_whole_number = text == wanted || !text.contains(wanted) && wanted.parse::<f64>().is_ok();
     match &value.shape {
-        Shape::Number if alias.is_none() && text != wanted && (text.contains(wanted) || wanted.parse::<f64>().is_err()) => {
-            Truth::unknown("it is a number; write: is, is at least, or is at most")
-        }
+        Shape::Number if alias.is_none() && !is_whole_number => Truth::unknown("it is a number; write: is, is at least, or is at most"),
         Shape::Flag if wanted.parse::<bool>().is_err() => Truth::unknown("it is a flag; write: is \"true\""),
         _ if seen.name == "notify-keyspace-events" && alias.is_none() => {
             let classes = text.replace('A', "Ag$lshzxetd");
             wanted.chars().all(|class| classes.contains(class)).into()
         }
-        _ if text.contains(wanted) => found(text, wanted, value),
+        _ if is_commented_out(wanted, seen, answer) => {
+            Truth::unknown("it has this text only in a comment; check the setting of Redis, or write the # too")
+        }
+        _ if text.contains(wanted) => stands_alone(text, wanted, seen, &answer.origin.kind),
         _ => match outlines(seen, answer, wanted).iter().find(|outline| has_bare(outline, wanted)) {
-            Some(outline) => found(&bare(outline), &bare(wanted), value),
+            Some(outline) => stands_alone(&without_syntax(outline), &without_syntax(wanted), seen, &answer.origin.kind),
             None => not_found(wanted, seen, answer),
         },
     }
 }
 
-/// `ann` is no item of a list with `joanna`, and `replicas: 1` is not in `replicas: 10`.
-fn found(text: &str, wanted: &str, value: &Typed) -> Truth {
-    let continues = |edge: Option<char>, next: Option<char>| {
-        edge.zip(next).is_some_and(|(edge, next)| edge.is_alphanumeric() && next.is_alphanumeric())
-    };
-    let is_list = value.items().is_some();
-    let ends_with_number = wanted.rsplit_once([':', '=', ' ']).is_some_and(|(_, last)| last.parse::<u64>().is_ok());
+/// For a text that has what is wanted. `ann` is no item of a list with `joanna`, and `replicas: 1` is not in `replicas: 10`.
+fn stands_alone(text: &str, wanted: &str, seen: &Seen, kind: &Kind) -> Truth {
+    let is_collection = seen.value.items().is_some() || seen.value.has_parts() && kind.command().is_some();
+    // In a body or a log, lone digits may be meant as a part of a number.
+    let has_numbers = is_collection || kind.setting().is_some() || wanted.contains([':', '=', ' ']);
+    let mut truth = Truth::vacuous("it has this text only as a part of another number or id; write the whole of it");
     for (start, _) in text.match_indices(wanted) {
-        let next = text[start + wanted.len()..].chars().next();
-        let is_in_word = continues(wanted.chars().next(), text[..start].chars().next_back()) || continues(wanted.chars().next_back(), next);
-        let is_in_number = ends_with_number && next.is_some_and(|next| next.is_ascii_digit());
-        if !(is_list && is_in_word || is_in_number) {
+        let before = text[..start].chars().next_back().zip(wanted.chars().next());
+        let after = wanted.chars().next_back().zip(text[start + wanted.len()..].chars().next());
+        let continues = |class: fn(char) -> bool| before.iter().chain(&after).any(|(left, right)| class(*left) && class(*right));
+        let continues_id = after.is_some_and(|(last, next)| last.is_numeric() && (next.is_alphabetic() || ":_-".contains(next)));
+        if has_numbers && continues(char::is_numeric) {
+            continue;
+        }
+        if !is_collection || !continues_id && !continues(char::is_alphabetic) {
             return Truth::Yes;
         }
+        truth = Truth::unknown("it has this text only as a part of a longer item; write the whole item, or a prefix such as \"user:\"");
     }
-    Truth::unknown(WITHIN_A_WORD)
+    truth
+}
+
+/// Whether a configuration has the text, but only after a `#`.
+fn is_commented_out(wanted: &str, seen: &Seen, answer: &Answer) -> bool {
+    let has_comments = matches!(answer.origin.kind, Kind::Object(_) | Kind::File(_)) && !answer.origin.title.ends_with(".md");
+    let is_file = matches!(answer.origin.kind, Kind::File(_)) && seen.is_whole;
+    let text = if is_file { seen.value.text.clone() } else { seen.value.outline() };
+    let active: Vec<&str> = text.lines().map(without_comment).collect();
+    has_comments && !wanted.contains('#') && text.contains(wanted) && !active.join("\n").contains(wanted)
+}
+
+fn without_comment(line: &str) -> &str {
+    if line.trim_start().starts_with('#') { "" } else { line.split(" #").next().unwrap_or(line) }
 }
 
 /// The names and values of a structure, to be searched whatever its syntax is.
@@ -62,7 +79,7 @@ fn outlines(seen: &Seen, answer: &Answer, wanted: &str) -> Vec<String> {
         && seen.is_whole
     {
         let filled = object::with_defaults(object);
-        if bare(wanted).contains(": ") || filled.has(&|value| matches!(value.shape, Shape::Text) && value.text == wanted) {
+        if without_syntax(wanted).contains(": ") || filled.has(&|value| matches!(value.shape, Shape::Text) && value.text == wanted) {
             all.push(filled.outline());
         }
     }
@@ -72,11 +89,11 @@ fn outlines(seen: &Seen, answer: &Answer, wanted: &str) -> Vec<String> {
 /// Quotes and brackets around a word also say that it ends there.
 fn has_bare(text: &str, wanted: &str) -> bool {
     let edge = |letter: Option<char>| if letter.is_some_and(is_syntax) { " " } else { "" };
-    let words = bare(wanted);
+    let words = without_syntax(wanted);
     // `"errors": []` is more than the name.
     let has_empty_value = ["[]", "{}", "\"\""].iter().any(|empty| wanted.contains(empty));
     let wanted = [edge(wanted.chars().next()), &words, edge(wanted.chars().next_back())].concat();
-    !words.is_empty() && !has_empty_value && format!(" {} ", bare(text)).contains(&wanted)
+    !words.is_empty() && !has_empty_value && format!(" {} ", without_syntax(text)).contains(&wanted)
 }
 
 fn is_syntax(letter: char) -> bool {
@@ -84,13 +101,13 @@ fn is_syntax(letter: char) -> bool {
 }
 
 /// The words of YAML or JSON, with one space between them.
-fn bare(text: &str) -> String {
+fn without_syntax(text: &str) -> String {
     let text = text.replace("\":", ": ");
     text.split(is_syntax).filter(|word| !["", "-"].contains(word)).collect::<Vec<_>>().join(" ")
 }
 
 /// Without what people often write differently: capitals, quotes, and the spaces and signs between a name and its value.
-fn loose(text: &str) -> String {
+fn normalized(text: &str) -> String {
     let text = text.to_lowercase().replace(['"', '\''], "").replace('=', ":");
     text.split_whitespace().collect::<Vec<_>>().join(" ").replace(": ", ":")
 }
@@ -108,7 +125,7 @@ fn not_found(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     if answer.standard_error.contains(wanted) {
         return Truth::unknown("standard error has this text, and is no part of the answer; end the command with 2>&1 or 2>/dev/null");
     }
-    if is_bare && begins_a_word(&loose(text), &loose(wanted)) {
+    if is_bare && begins_a_word(&normalized(text), &normalized(wanted)) {
         return Truth::vacuous("it has this text with other capitals, quotes or spaces; write it as it is");
     }
     if wanted.trim_matches('*').contains(char::is_alphanumeric) && wanted.contains('*') && Glob::stars(&format!("*{wanted}*")).matches(text)
@@ -117,7 +134,8 @@ fn not_found(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     }
     let name = wanted.split(':').next().unwrap_or(wanted);
     let names_a_field = wanted.contains([':', '_']) || lines::section_of(name).is_some();
-    if seen.is_whole && answer.origin.kind.is("INFO") && names_a_field && !text.lines().any(|line| line.starts_with(name)) {
+    let is_info = seen.is_whole && answer.origin.kind.is("INFO");
+    if is_info && names_a_field && !text.lines().any(|line| line.starts_with(name)) {
         return lines::presence_in_info(text, name);
     }
     if answer.origin.kind.is("INFO ROLE") && ["replica", "primary"].contains(&wanted.trim_start_matches("role:")) {
@@ -145,12 +163,8 @@ pub(super) fn matches(pattern: &str, seen: &Seen, answer: &Answer) -> Truth {
             Truth::of_each(items.iter().map(|item| (!matches!(item.shape, Shape::Nothing) && glob.matches(&item.text)).into()))
         }
         Shape::Map(_) if answer.reply.is_some() => Truth::unknown("it is a map; compare a field of it, or send HKEYS or HVALS"),
-        // `redis-cli` prints a list as lines.
-        _ if seen.is_whole && answer.origin.kind.is("KEYS SMEMBERS LRANGE") => {
-            Truth::of_each(value.text.lines().map(|line| glob.matches(line).into()))
-        }
         _ if glob.matches(&value.text) => Truth::Yes,
-        Shape::Map(_) if glob.matches(&value.outline()) => Truth::Yes,
+        Shape::Map(_) if glob.matches(&value.outline().replace('\n', " ")) => Truth::Yes,
         _ if value.text.lines().any(|line| glob.matches(line)) => {
             Truth::unknown("a line matches, but not the whole text; put * around the pattern")
         }

@@ -25,7 +25,7 @@ pub(super) enum Shape {
     Number,
     Text,
     List(Vec<Typed>),
-    /// A list whose order is chance.
+    /// An unordered list.
     Set(Vec<Typed>),
     Map(Vec<(String, Typed)>),
 }
@@ -141,11 +141,11 @@ impl Typed {
         }
     }
 
-    /// Its names and values without any syntax but the colon: `spec: type: NodePort`.
+    /// Its names and values, a line each, without any syntax but the colon: `spec: type: NodePort`.
     pub(super) fn outline(&self) -> String {
         match &self.shape {
-            Shape::List(items) | Shape::Set(items) => items.iter().map(Self::outline).collect::<Vec<_>>().join(" "),
-            Shape::Map(fields) => fields.iter().map(|(name, value)| format!("{name}: {}", value.outline())).collect::<Vec<_>>().join(" "),
+            Shape::List(items) | Shape::Set(items) => items.iter().map(Self::outline).collect::<Vec<_>>().join("\n"),
+            Shape::Map(fields) => fields.iter().map(|(name, value)| format!("{name}: {}", value.outline())).collect::<Vec<_>>().join("\n"),
             Shape::Nothing | Shape::Flag | Shape::Number | Shape::Text => {
                 self.opened().map_or_else(|| self.text.clone(), |inner| inner.outline())
             }

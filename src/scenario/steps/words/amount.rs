@@ -165,7 +165,7 @@ impl Value {
     /// How what was seen stands to this value. The error says why the two cannot be compared, and what to write.
     pub(in crate::scenario::steps) fn compare(&self, seen: &str, unit: Unit, units: Units) -> Result<Ordering, &'static str> {
         use Quantity::{Percent, Plain, Size, Time};
-        const NO_NUMBER: &str = "it is no number; compare a field of it or its length, or write the text in quotes";
+        const NO_NUMBER: &str = "it is not a number; compare a field of it or its length, or write the text in quotes";
         if let (Ok(seen), Ok(wanted)) = (seen.parse::<i128>(), self.text.parse::<i128>()) {
             return Ok(seen.cmp(&wanted));
         }

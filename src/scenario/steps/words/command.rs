@@ -64,6 +64,10 @@ const LAYOUTS: &[(&str, Layout)] = &[
 
 /// The position of the cursor among the words.
 const CURSORS: &[(&str, usize)] = &[("SCAN", 1), ("HSCAN SSCAN ZSCAN", 2)];
+const FLAT_LISTS: &str = "ACL|LIST ACL|USERS HGETALL HKEYS HMGET HPTTL HTTL HVALS KEYS LRANGE MGET ROLE SDIFF SINTER SMEMBERS SMISMEMBER SUNION \
+    ZRANGE ZRANGEBYSCORE ZREVRANGE";
+/// With 0 they say that they did nothing.
+const CONDITIONAL: &str = "COPY EXPIRE EXPIREAT HSETNX LPUSHX MOVE MSETNX PEXPIRE PEXPIREAT RENAMENX RPUSHX SETNX SMOVE";
 /// Redis names the fields of their replies; an application names those of any other.
 const REPORTS: &str = "ACL CLIENT CLUSTER CONFIG INFO MEMORY SENTINEL XINFO";
 /// The commands of Redis 8.2 and its Sentinel. A server says "unknown command" to a disabled one as to a mistyped one.
@@ -77,7 +81,7 @@ impl FromStr for Command {
     type Err = String;
 
     fn from_str(line: &str) -> Result<Self, String> {
-        let command = Self(split(line).map_err(|remedy| format!("{line:?} is no command; {remedy}"))?);
+        let command = Self(split(line).map_err(|remedy| format!("{line:?} is not a command; {remedy}"))?);
         if command.0.is_empty() {
             return Err("the command is empty; write one such as \"PING\"".into());
         }
@@ -94,7 +98,11 @@ impl fmt::Display for Command {
 impl Command {
     /// The command of a script that is one call of `redis-cli`.
     pub(in crate::scenario::steps) fn of_script(script: &str) -> Option<Self> {
-        let words = shlex::split(script).filter(|_| !script.contains(['|', ';', '&', '>', '(']))?;
+        if ["--no-raw", "--csv", "--json", "--scan"].iter().any(|flag| script.contains(flag)) {
+            return None;
+        }
+        let script = script.replace("2>/dev/null", "").replace("2> /dev/null", "");
+        let words = shlex::split(&script).filter(|_| !script.contains(['|', ';', '&', '>', '(']))?;
         let words = words.into_iter().skip_while(|word| !Self::has_cli(word)).skip_while(|word| !Self::is_name(word));
         Some(Self(words.map(String::into_bytes).collect())).filter(|command| !command.0.is_empty())
     }
@@ -192,6 +200,22 @@ impl Command {
 
     pub(in crate::scenario::steps) fn is_report(&self) -> bool {
         self.is(REPORTS)
+    }
+
+    /// Whether `redis-cli` prints its reply as one item on each line.
+    pub(in crate::scenario::steps) fn has_flat_list(&self) -> bool {
+        self.is(FLAT_LISTS)
+    }
+
+    /// Whether this reply is no error, and yet says that the command did not get what it asked for.
+    pub(in crate::scenario::steps) fn is_declined_by(&self, reply: &str) -> bool {
+        if self.scope() == Some(Scope::LastWrite) {
+            return reply.split_whitespace().zip(1..).any(|(got, index)| got.parse::<u64>().ok() < self.word(index).parse().ok());
+        }
+        if self.is("SET ACL|DRYRUN") {
+            return reply != "OK" && !(self.is("SET") && self.has_option("GET"));
+        }
+        self.is(CONDITIONAL) && reply == "0"
     }
 
     /// The setting, if it is a `CONFIG GET` for exactly one.
