@@ -50,7 +50,7 @@ fn no_step_is_lost(#[case] lines: &str, #[case] exit: i32, #[case] expected: &st
 }
 
 #[rstest]
-#[case("When \"PING\" is sent to Redis", "nothing was applied")]
+#[case("When \"PING\" is sent to Redis", "begin with: Given Redis runs")]
 #[case("Given Redis runs", "there is no answer to check")]
 #[case("Given Redis runs\nWhen \"TTL $KEY\" is sent to Redis", "need each other")]
 #[case("Given Redis runs\nWhen \"WAIT 1 1\" is sent to Redis", "its own connection")]

@@ -156,7 +156,7 @@ impl Stage {
 
     /// The set that this scenario speaks of.
     pub(crate) fn set(&self) -> Step<Arc<ManifestSet>> {
-        self.set.clone().ok_or_else(|| Failure::broken("no manifests were named by a Given"))
+        self.set.clone().ok_or_else(|| Failure::broken("no manifests were named by a Given; begin with: Given Redis runs"))
     }
 
     /// Who is who in that set.
