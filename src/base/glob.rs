@@ -3,7 +3,7 @@
 use globset::{GlobBuilder, GlobSet};
 
 /// The longest path on Linux. It also bounds how deep braces nest.
-const LONGEST_PATTERN: usize = 4096;
+pub(crate) const LONGEST_PATTERN: usize = 4096;
 
 /// An invalid pattern matches nothing.
 pub(crate) struct Glob(Option<GlobSet>);

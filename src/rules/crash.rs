@@ -82,10 +82,13 @@ pub(crate) fn is_sidecar(roles: &Roles, workload: &Object, name: &str) -> bool {
 pub(crate) fn key_of_an_operator(written: &ManifestSet, workload: &Object, error: &str) -> Option<String> {
     let index = Index::of(written);
     let makers = Maker::all_of(written);
-    for reference in Reference::all_of(&index, &Workload::of(workload)?) {
+    let references = Reference::all_of(&index, &Workload::of(workload)?);
+    if references.iter().any(|reference| reference.is_met(&index, &makers) == Some(false)) {
+        return None;
+    }
+    for reference in references {
         let Some((entry, secret)) = reference.entry.as_deref().zip(index.get(&reference.to)) else { continue };
-        let is_added = !secret.has_entry(entry) && reference.is_met(&index, &makers) == Some(true);
-        if is_added && error.split([' ', '"']).any(|word| word == entry) {
+        if !secret.has_entry(entry) && error.split([' ', '"']).any(|word| word == entry) {
             return Some(format!("an operator adds the key {entry} to {}; pass the whole Secret with --with FILE", reference.to));
         }
     }
@@ -105,11 +108,12 @@ pub(crate) fn end_of(log: &str) -> Vec<String> {
     lines[error.unwrap_or(last)..].iter().take(LOG_LINES).map(|line| (*line).to_owned()).collect()
 }
 
-/// Where the line stands that Redis quotes since it does not understand it: `>>> 'save 900 1 # often'`.
+/// The location of the config line that Redis refuses: `>>> 'save 900 1 # often'`.
 fn place_of_directive(config: &Config, words: &[String]) -> Option<Place> {
     let line = words.iter().find_map(|line| refused_lines(line).next())?.trim_end_matches('\'');
     let mut parts = line.split_whitespace().map(|part| part.trim_matches('"'));
-    let (name, values) = (parts.next()?.to_lowercase(), parts.collect::<Vec<_>>());
+    let name = parts.next()?.to_lowercase();
+    let values: Vec<_> = parts.collect();
     let settings = config.settings(&name);
     // A comment behind the values may be a part of neither.
     let alike = |setting: &&Setting| setting.values.iter().zip(&values).take_while(|(one, other)| one == *other).count();

@@ -31,7 +31,8 @@ pub(super) fn access(set: &Index<'_>, client: &Workload<'_>, server: &Workload<'
         return not_admitted(policy, client, port);
     }
     let of_client = from.policies(set, Direction::Egress);
-    if let Some(policy) = of_client.first().filter(|_| !may_allow_dns(&of_client) && from.plugin_policy(set).is_none()) {
+    let lacks_dns = !may_allow_dns(&of_client) && from.plugin_policy(set, Direction::Egress).is_none();
+    if let Some(policy) = of_client.first().filter(|_| lacks_dns) {
         return not_let_out(policy, "DNS server");
     }
     match (ingress, decide(set, Direction::Egress, &from, &to, port)) {
@@ -47,8 +48,8 @@ pub(super) fn enforced_in_part(set: &Index<'_>, roles: &Roles) -> HashMap<String
     let mut reasons = HashMap::new();
     for workload in roles.servers().filter_map(|server| Workload::of(set.get(&server.id.workload)?)) {
         let pod = Pod::of(set, &workload);
-        let Some(policy) = pod.plugin_policy(set) else { continue };
-        if Direction::BOTH.into_iter().any(|direction| !pod.policies(set, direction).is_empty()) {
+        let mut isolated = Direction::BOTH.into_iter().filter(|direction| !pod.policies(set, *direction).is_empty());
+        if let Some(policy) = isolated.find_map(|direction| pod.plugin_policy(set, direction)) {
             reasons.insert(pod.namespace.to_owned(), not_evaluated(policy));
         }
     }

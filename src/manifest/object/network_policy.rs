@@ -113,24 +113,35 @@ impl<'a> Pod<'a> {
         near.filter(|policy| !policy.is_plugin_policy() && self.is_isolated_by(&policy.json, direction)).collect()
     }
 
-    /// A network plugin's own policy that may select it. Such a policy can allow or deny any of its connections.
-    pub(crate) fn plugin_policy<'s>(&self, set: &Index<'s>) -> Option<&'s Object> {
-        set.plugin_policies.iter().copied().find(|policy| self.may_be_selected_by(policy))
+    /// A network plugin's own policy that may select it. Such a policy can allow or deny any of its connections in this direction.
+    pub(crate) fn plugin_policy<'s>(&self, set: &Index<'s>, direction: Direction) -> Option<&'s Object> {
+        set.plugin_policies.iter().copied().find(|policy| self.may_be_selected_by(policy, direction))
     }
 
-    fn may_be_selected_by(&self, policy: &Object) -> bool {
+    fn may_be_selected_by(&self, policy: &Object, direction: Direction) -> bool {
         let is_namespaced = matches!(policy.kind(), "CiliumNetworkPolicy" | "NetworkPolicy");
         if is_namespaced && policy.namespace() != self.namespace {
             return false;
         }
         let mut specs = policy.at("/spec").into_iter().chain(list(&policy.json, "/specs"));
-        specs.any(|spec| map(spec, "/endpointSelector/matchLabels").iter().all(|(key, value)| self.may_have_label(key, value)))
+        !policy.kind().starts_with("Cilium") || specs.any(|spec| self.may_be_selected_by_cilium(spec, direction))
+    }
+
+    fn may_be_selected_by_cilium(&self, spec: &Value, direction: Direction) -> bool {
+        let fields = match direction {
+            Direction::Ingress => ["ingress", "ingressDeny", "enableDefaultDeny"],
+            Direction::Egress => ["egress", "egressDeny", "enableDefaultDeny"],
+        };
+        let has_rules_for_pods = spec["nodeSelector"].is_null() && fields.iter().any(|field| !spec[*field].is_null());
+        has_rules_for_pods && map(spec, "/endpointSelector/matchLabels").iter().all(|(key, value)| self.may_have_label(key, value))
     }
 
     /// Cilium writes the source of a label before a colon, and adds labels of its own that begin with `io.`.
     fn may_have_label(&self, key: &str, value: &Value) -> bool {
-        let key = key.split_once(':').map_or(key, |(_, key)| key);
-        key.starts_with("io.") || is_added_later(key) || self.labels.get(key) == Some(value)
+        match key.split_once(':').map_or(key, |(_, key)| key) {
+            "io.kubernetes.pod.namespace" if self.namespace != "default" => value.as_str() == Some(self.namespace),
+            key => key.starts_with("io.") || is_added_later(key) || self.labels.get(key) == Some(value),
+        }
     }
 
     /// Why a peer with selectors does not stand for this pod. Empty if it does.
@@ -245,7 +256,7 @@ pub(crate) fn decide<'a>(set: &'a Index<'_>, direction: Direction, client: &Pod<
         Direction::Ingress => (server, client),
         Direction::Egress => (client, server),
     };
-    if let Some(policy) = own.plugin_policy(set) {
+    if let Some(policy) = own.plugin_policy(set, direction) {
         return Decision::Unknown(not_evaluated(policy));
     }
     let policies = own.policies(set, direction);
@@ -316,11 +327,13 @@ mod tests {
     }
 
     #[rstest]
-    #[case::all_pods("CiliumNetworkPolicy", "a", "spec: {endpointSelector: {}}", true)]
-    #[case::with_a_source("CiliumNetworkPolicy", "a", "specs: [{endpointSelector: {matchLabels: {'k8s:app': redis}}}]", true)]
-    #[case::other_pods("CiliumNetworkPolicy", "a", "spec: {endpointSelector: {matchLabels: {app: db}}}", false)]
-    #[case::other_namespace("CiliumNetworkPolicy", "b", "spec: {endpointSelector: {}}", false)]
-    #[case::whole_cluster("CiliumClusterwideNetworkPolicy", "b", "spec: {endpointSelector: {}}", true)]
+    #[case::all_pods("CiliumNetworkPolicy", "a", "spec: {ingress: [], endpointSelector: {}}", true)]
+    #[case::with_a_source("CiliumNetworkPolicy", "a", "specs: [{ingress: [], endpointSelector: {matchLabels: {'k8s:app': redis}}}]", true)]
+    #[case::other_pods("CiliumNetworkPolicy", "a", "spec: {ingress: [], endpointSelector: {matchLabels: {app: db}}}", false)]
+    #[case::other_namespace("CiliumNetworkPolicy", "b", "spec: {ingress: [], endpointSelector: {}}", false)]
+    #[case::whole_cluster("CiliumClusterwideNetworkPolicy", "b", "spec: {ingress: [], endpointSelector: {}}", true)]
+    #[case::other_direction("CiliumNetworkPolicy", "a", "spec: {egress: [], endpointSelector: {}}", false)]
+    #[case::nodes("CiliumClusterwideNetworkPolicy", "a", "spec: {ingress: [], nodeSelector: {}}", false)]
     #[case::calico("NetworkPolicy", "a", "spec: {selector: all()}", true)]
     fn a_plugins_policy_makes_the_decision_unknown(#[case] kind: &str, #[case] namespace: &str, #[case] spec: &str, #[case] selects: bool) {
         for (beside, otherwise) in [(String::new(), "open"), (standard(""), "denied"), (standard("{}"), "allowed")] {

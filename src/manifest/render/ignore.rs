@@ -2,7 +2,7 @@
 
 use crate::{
     base::{
-        glob::literal_braces,
+        glob::{LONGEST_PATTERN, literal_braces},
         redact::names::{CREDENTIALS, Kind, mentions},
     },
     manifest::object::{files, git, guard::real},
@@ -63,7 +63,10 @@ pub(super) fn names_secrets(name: &str) -> bool {
 
 /// One matcher for each valid line, because for Flux a later line about a folder overrides an earlier one about a file in it.
 fn parse(text: &str) -> Vec<Gitignore> {
-    text.lines().filter(|line| !line.trim_matches(['!', '/', ' ']).is_empty()).filter_map(matcher).collect()
+    text.lines()
+        .filter(|line| line.len() <= LONGEST_PATTERN && !line.trim_matches(['!', '/', ' ']).is_empty())
+        .filter_map(matcher)
+        .collect()
 }
 
 fn matcher(line: &str) -> Option<Gitignore> {

@@ -205,10 +205,10 @@ impl Followed<'_> {
         let policy = *pod.policies(&self.pair.new.index, Direction::Ingress).first()?;
         let (place, key) = (Some(policy.place_of("/spec/ingress")), policy.key());
         let fix = "Admit each client of this Redis at its port.";
-        if let Some(unknown) = pod.plugin_policy(&self.pair.new.index) {
-            let severity = if after.is_empty() { Severity::Untested } else { Severity::Warning };
+        if let Some(unknown) = pod.plugin_policy(&self.pair.new.index, Direction::Ingress) {
+            // No run tries the clients of the repository either.
             let text = format!("{key} admits fewer clients than before, and {}.", not_evaluated(unknown));
-            return Some(self.loss(WAY_CLOSED, severity, place, text, "Check that one of these policies admits each client."));
+            return Some(self.loss(WAY_CLOSED, Severity::Untested, place, text, "Check that one of these policies admits each client."));
         }
         Some(if after.is_empty() {
             self.loss(

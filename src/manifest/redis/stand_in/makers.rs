@@ -57,6 +57,11 @@ impl Maker {
             if let Some(earlier) = found.remove(&secret) {
                 maker.entries.extend(earlier.entries);
                 maker.lists_all &= earlier.lists_all;
+                maker.only_adds &= earlier.only_adds;
+                if !earlier.leaves_it {
+                    maker.index = earlier.index;
+                    maker.leaves_it = false;
+                }
             }
             found.insert(secret, maker);
         }

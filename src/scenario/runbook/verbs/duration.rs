@@ -18,15 +18,21 @@ pub(super) fn parse(text: &str) -> Result<Duration, String> {
     if unsigned.ends_with(is_of_number) {
         return Err(format!("missing unit in duration \"{text}\""));
     }
-    if let Some(unit) = unsigned.split(is_of_number).skip(1).find(|unit| !unit.is_empty() && !UNITS.contains(unit)) {
-        return Err(format!("unknown unit \"{unit}\" in duration \"{text}\""));
+    let invalid = || format!("invalid duration \"{text}\"");
+    if !unsigned.starts_with(is_of_number) {
+        return Err(invalid());
     }
-    // Go reads `.5s` too.
-    match time::duration(&format!("0{unsigned}")).ok().filter(|_| unsigned.starts_with(is_of_number)) {
-        Some(_) if text.starts_with('-') => Ok(A_WEEK),
-        Some(duration) => Ok(duration),
-        None => Err(format!("invalid duration \"{text}\"")),
+    let numbers = unsigned.split(|letter| !is_of_number(letter)).filter(|number| !number.is_empty());
+    let units = unsigned.split(is_of_number).filter(|unit| !unit.is_empty());
+    let mut sum = Duration::ZERO;
+    // Go takes the units in any order, each with a fraction, and `.5s` too.
+    for (number, unit) in numbers.zip(units) {
+        if !UNITS.contains(&unit) {
+            return Err(format!("unknown unit \"{unit}\" in duration \"{text}\""));
+        }
+        sum = sum.saturating_add(time::duration(&format!("0{number}{unit}")).map_err(|_| invalid())?);
     }
+    Ok(if text.starts_with('-') { A_WEEK } else { sum })
 }
 
 fn is_of_number(letter: char) -> bool {
@@ -45,6 +51,7 @@ mod tests {
     #[case("1.5s", Ok(Duration::from_millis(1500)))]
     #[case(".5s", Ok(Duration::from_millis(500)))]
     #[case("5min", Err("unknown unit \"min\" in duration \"5min\""))]
+    #[case("1.5s1m", Ok(Duration::from_millis(61_500)))]
     #[case("0", Ok(Duration::ZERO))]
     #[case("0s", Ok(Duration::ZERO))]
     #[case("-1s", Ok(A_WEEK))]

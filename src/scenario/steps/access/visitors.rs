@@ -5,7 +5,7 @@ use crate::{
     base::wait::pause,
     manifest::{
         Index, Place, Workload,
-        network_policy::{Pod, not_evaluated},
+        network_policy::{Direction, Pod, not_evaluated},
     },
     scenario::steps::{
         Failure, Premise, Step, World,
@@ -109,15 +109,16 @@ impl Stage {
 }
 
 /// A run does not enforce a network plugin's own policies, so its connections prove nothing about pods that one of those selects.
-async fn require_standard_policies(stage: &Stage, peers: impl IntoIterator<Item = &Peer>) -> Step {
+async fn require_standard_policies(stage: &Stage, of_redis: Direction, peers: impl IntoIterator<Item = &Peer>) -> Step {
     let written = stage.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
     let index = Index::of(&written);
     let redis = stage.redis_object()?;
-    let mut unknown = Workload::of(&redis).and_then(|redis| Pod::of(&index, &redis).plugin_policy(&index));
+    let mut unknown = Workload::of(&redis).and_then(|redis| Pod::of(&index, &redis).plugin_policy(&index, of_redis));
+    let of_peers = if of_redis == Direction::Ingress { Direction::Egress } else { Direction::Ingress };
     for peer in peers {
         let labels = peer.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
         let pod = Pod { namespace: &peer.namespace, labels: &labels, namespace_labels: None, spec: &Value::Null };
-        unknown = unknown.or(pod.plugin_policy(&index));
+        unknown = unknown.or(pod.plugin_policy(&index, of_peers));
     }
     unknown.map_or(Ok(()), |policy| Err(Failure::skipped(not_evaluated(policy)).standing_at([policy.place.clone()])))
 }
@@ -162,7 +163,7 @@ async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::S
 
 pub(super) async fn try_connections(world: &mut World, connections: Vec<Connection>) -> Step {
     world.stage.target().await?.capability(Capability::NetworkPolicies).await?;
-    require_standard_policies(&world.stage, connections.iter().map(|connection| &connection.from)).await?;
+    require_standard_policies(&world.stage, Direction::Ingress, connections.iter().map(|connection| &connection.from)).await?;
     let (members, place) = (world.every_redis().await?, world.stage.place_of_policy("/spec/ingress"));
     let workload = world.stage.redis()?.workload;
     let mut unasked = None;
@@ -214,7 +215,7 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
 #[then(expr = "no Redis pod reaches a pod in namespace {string} with the label {string}")]
 async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
     let peer = Peer::parse(&namespace, &label)?;
-    require_standard_policies(&world.stage, [&peer]).await?;
+    require_standard_policies(&world.stage, Direction::Egress, [&peer]).await?;
     let visitor = world.stage.visitor(&peer).await?;
     let (target, members, place) = (world.stage.target().await?, world.every_redis().await?, world.stage.place_of_policy("/spec/egress"));
     // Somebody must reach it, or silence would prove nothing.

@@ -45,6 +45,7 @@ impl Services {
     }
 
     fn are_named_in(&self, text: &str) -> bool {
+        let text = text.to_ascii_lowercase();
         let mut words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
         words.any(|word| self.names.contains(word.trim_start_matches('-')))
     }
@@ -143,6 +144,7 @@ mod tests {
     #[rstest]
     #[case::variable("env: [{name: REDIS_HOST, value: redis}, {name: REDIS_PORT_NUMBER, value: '7'}]", &["REDIS_HOST 7"])]
     #[case::loose_name("env: [{name: REDIS_SERVICE, value: redis}, {name: REDIS_PORT, value: '7'}]", &["REDIS_SERVICE 7"])]
+    #[case::capitals("env: [{name: REDIS_HOST, value: Redis}]", &["REDIS_HOST 0"])]
     #[case::no_host("env: [{name: CACHE_DRIVER, value: redis}]", &[])]
     #[case::unknown_port("env: [{name: QUEUE, value: 'redis://redis:$(PORT)'}]", &["QUEUE 0"])]
     #[case::flag("args: [--redis-host, redis, --redis-port, '7']", &["--redis-host 7"])]
