@@ -71,7 +71,7 @@ listed() { "${tests[@]}" --quiet "$(option_for "$1")" -- --list "${@:2}" </dev/n
 declare -A names
 require_matches() {
   local program=$1 filter
-  [[ -n ${names[$program]:-} ]] || names[$program]=$(listed "$program" | cut -d' ' -f2)
+  [[ -n ${names[$program]:-} ]] || names[$program]=$(listed "$program" | sed 's/^[^ ]* //; s/$/$/')
   for filter in "${@:2}"; do
     filter=${filter#--skip=}
     [[ $filter == --* || ${names[$program]} == *"$filter"* ]] || { echo "the filter $filter matches no test of $program" >&2; return 101; }
