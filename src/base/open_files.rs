@@ -5,6 +5,8 @@ use std::fs;
 
 /// Enough for the most `--jobs`. Some programs in pods close every descriptor up to the limit, so more would slow them down.
 const WANTED: u64 = 65_536;
+/// Enough for the 10,000 clients that Redis takes by default.
+pub(crate) const ENOUGH: u64 = 10_240;
 /// What a run holds by itself, and for each job.
 const OF_RUN: u64 = 32;
 const OF_JOB: u64 = 48;
@@ -29,14 +31,14 @@ pub(crate) fn limit() -> u64 {
     getrlimit(Resource::RLIMIT_NOFILE).map_or(WANTED, |(soft, _)| soft.min(WANTED))
 }
 
-/// How many jobs fit, at least one. They stay below the last doubling of the table of descriptors, which [`doubt`] takes for a warning.
+/// How many jobs fit, at least one. They stay below the last doubling of the table of descriptors, which [`as_cause`] takes for a warning.
 pub(crate) fn jobs() -> usize {
     let usable = limit().next_power_of_two() / 2;
     usize::try_from(usable.saturating_sub(OF_RUN) / OF_JOB).unwrap_or(usize::MAX).max(1)
 }
 
 /// Says so if the limit may have caused the failure with this message.
-pub(crate) fn doubt(message: &str) -> Option<String> {
+pub(crate) fn as_cause(message: &str) -> Option<String> {
     let limit = limit();
     // A failed `open` can surface as anything. But the table never shrinks, so none has failed while the table is below the limit.
     let may_have_run_out = table_size().is_some_and(|size| size >= limit);
@@ -53,5 +55,5 @@ fn table_size() -> Option<u64> {
 fn has_limited_a_pod(message: &str, limit: u64) -> bool {
     let lowered = limit.saturating_sub(OF_REDIS).to_string();
     let has_lowered = message.contains("maxclients") && message.split(|letter: char| !letter.is_ascii_digit()).any(|word| word == lowered);
-    has_lowered || message.contains("Too many open files")
+    has_lowered || limit < ENOUGH && message.contains("Too many open files")
 }

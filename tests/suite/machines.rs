@@ -8,6 +8,7 @@ const WITHOUT_CGROUP: &str = r#"[ "$(id -u)" = 0 ] || user=--map-root-user
     exec unshare $user --mount sh -ec 'mount -t tmpfs -o ro none /sys/fs/cgroup; exec "$@"' sh "$@""#;
 const WITHOUT_NAMESPACES: &str = r#"exec unshare --map-root-user sh -ec 'echo 0 >/proc/sys/user/max_user_namespaces; exec "$@"' sh "$@""#;
 
+const PING: &str = r#"Then Redis answers "PING" with "PONG""#;
 const CONFIG: (&str, &str) = ("redis-conformance.yaml", "systems: {shop: {features: shop.feature, manifests: redis.yaml}}");
 
 /// A Redis behind a Service, with further fields for its container and its pod.
@@ -70,7 +71,7 @@ fn memory_limits_hold_without_a_cgroup(#[case] container: &str, #[case] pod: &st
 #[case("fix", true)]
 #[case("demo --tour", false)]
 fn without_namespaces_the_files_are_still_checked(#[case] arguments: &str, #[case] predicts: bool) {
-    let files = [CONFIG, ("shop.feature", &feature("Then Redis answers PING")), ("redis.yaml", &redis("args: [--apendonly, 'yes']", ""))];
+    let files = [CONFIG, ("shop.feature", &feature(PING)), ("redis.yaml", &redis("args: [--apendonly, 'yes']", ""))];
     let output = run(WITHOUT_NAMESPACES, &files, arguments, 3);
     assert!(output.contains("no namespaces") && output.contains("Nothing was tested. `redis-conformance check`"), "{output}");
     assert_eq!(output.matches("[misspelt-setting]").count(), usize::from(predicts), "{output}");
@@ -102,7 +103,7 @@ fn a_sound_redis_passes_with_few_open_files(#[case] limit: &str) {
 }
 
 #[rstest]
-#[case::the_run_lacks_files(32, "Then Redis answers PING", 3)]
+#[case::the_run_lacks_files(32, PING, 3)]
 #[case::redis_lacks_files(1024, r#"Then the setting "maxclients" of each Redis is at least 5000"#, 3)]
 #[case::another_cause(1024, r#"Then the setting "appendonly" of each Redis is "yes""#, 1)]
 fn a_failure_for_want_of_files_is_no_verdict(#[case] limit: u32, #[case] check: &str, #[case] exit: i32) {
@@ -119,4 +120,31 @@ fn only_an_outage_that_was_measured_alone_is_too_long(#[case] jobs: u8, #[case] 
     let output = run(r#"exec "$@""#, &[("redis.yaml", &redis("", ""))], &arguments, 1);
     assert!(output.contains("outage-too-long"), "{output}");
     assert_eq!(output.contains("it ran again alone"), is_repeated, "{output}");
+}
+
+#[rstest]
+#[case::only_late("PING", 0)]
+#[case::late_and_lost("FLUSHALL", 1)]
+fn a_late_scenario_runs_again_unless_a_later_step_fails(#[case] command: &str, #[case] exit: i32) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let once = folder.path().join("once");
+    let steps = format!(
+        r#"And clients keep writing keys
+When the document's procedure is run
+"""
+if mkdir {once:?}; then
+  kubectl exec redis-0 -- redis-cli {command}
+  kubectl exec redis-0 -- redis-cli CLIENT PAUSE 5000
+  kubectl exec redis-0 -- redis-cli PING
+fi
+"""
+Then the outage lasts at most 3 seconds
+And no acknowledged writes are lost
+Scenario: another one
+Given Redis runs
+{PING}"#
+    );
+    let output = run(r#"exec "$@""#, &[CONFIG, ("shop.feature", &feature(&steps)), ("redis.yaml", &redis("", ""))], "verify shop", exit);
+    assert!(output.contains("clients could not write for"), "{output}");
+    assert_eq!(output.contains("it ran again alone"), exit == 0, "{output}");
 }

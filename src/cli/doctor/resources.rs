@@ -104,9 +104,8 @@ fn cores() -> Status {
 }
 
 fn open_files() -> Status {
-    const ENOUGH: u64 = 10_240;
     match open_files::limit() {
-        limit if limit >= ENOUGH => Status::Works(limit.to_string()),
+        limit if limit >= open_files::ENOUGH => Status::Works(limit.to_string()),
         limit => Status::fails(format!("the hard limit is {limit}, enough for `--jobs {}`", open_files::jobs()), open_files::REMEDY),
     }
 }

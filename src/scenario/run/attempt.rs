@@ -27,8 +27,11 @@ pub(super) struct Attempt {
 pub(super) enum Retry {
     /// With the message of the attempt. It happens only once.
     AfterStall(String),
-    /// A time limit was exceeded while other scenarios ran. It has the message, and the result if writes were lost.
-    Alone(String, Option<Box<ScenarioResult>>),
+    /// A time limit was exceeded while other scenarios ran. `loss` is the result, if writes were lost.
+    Alone {
+        message: String,
+        loss: Option<Box<ScenarioResult>>,
+    },
     OnRepairedCopy,
     WithoutExporter,
 }
@@ -42,7 +45,7 @@ impl Attempt {
         let next = Self { number: self.number + 1, ..self.clone() };
         match retry {
             Retry::AfterStall(message) => Self { reason: Some(message), ..next },
-            Retry::Alone(message, loss) => {
+            Retry::Alone { message, loss } => {
                 Self { reason: Some(format!("beside other scenarios, {message}; it ran again alone")), is_alone: true, loss, ..next }
             }
             Retry::OnRepairedCopy | Retry::WithoutExporter => next,
@@ -55,7 +58,7 @@ impl Attempt {
         open.extract_if(.., |attempt| attempt.is_alone == are_alone).collect()
     }
 
-    /// How many of the run's jobs it bears.
+    /// The most jobs that its round may have.
     pub(super) fn jobs(&self, of_run: usize) -> usize {
         if self.is_alone {
             return 1;
@@ -75,7 +78,7 @@ impl Attempt {
     }
 
     /// Why the case must run again after this attempt. The deployment must still be up.
-    pub(super) async fn retry(&self, case: &Case, round: &Round<'_>, world: &mut World, end: &End) -> Option<Retry> {
+    pub(super) async fn retry(&self, case: &Case, world: &mut World, end: &End) -> Option<Retry> {
         if let Outcome::Broken { message, .. } = &end.outcome
             && end.is_due_to(Circumstance::Stall)
             && self.reason.is_none()
@@ -88,31 +91,28 @@ impl Attempt {
         // Each copy shows again which exporters crash.
         let is_first_of_copy = self.number <= 1 + 2 * case.subject.starts.repaired_faults().len();
         let has_crashing_exporter = end.failure.is_some() && world.has_crashing_exporter().await;
-        if has_crashing_exporter && is_first_of_copy {
-            return Some(Retry::WithoutExporter);
-        }
-        // A mutant is meant to fail, and its baseline has passed under the same load.
-        let may_be_load = round.is_crowded && case.mutant.is_none() && end.is_due_to(Circumstance::Late);
-        match &end.outcome {
-            Outcome::Failed { message, .. } if may_be_load => Some(Retry::Alone(message.clone(), None)),
-            _ => None,
-        }
+        (has_crashing_exporter && is_first_of_copy).then_some(Retry::WithoutExporter)
     }
 }
 
 impl Retry {
+    pub(super) fn after_late_step(end: &End) -> Option<Self> {
+        let Outcome::Failed { message, .. } = &end.outcome else { return None };
+        Some(Self::Alone { message: message.clone(), loss: None })
+    }
+
     /// For an event that would fail only by `max-outage`.
     pub(super) fn after_long_outage(round: &Round<'_>, result: &ScenarioResult) -> Option<Self> {
         let event = result.survival.as_ref().filter(|_| round.is_crowded && result.outcome == Outcome::Passed)?;
         let message = (round.limits)(&result.system, &event.redis).long_outage(event)?;
-        Some(Self::Alone(message, event.loses().then(|| Box::new(result.clone()))))
+        Some(Self::Alone { message, loss: event.loses().then(|| Box::new(result.clone())) })
     }
 
     /// What the progress shows meanwhile.
     pub(super) fn status(&self) -> &'static str {
         match self {
             Self::AfterStall(_) => "waits to run again after a stall",
-            Self::Alone(..) => "waits to run again alone",
+            Self::Alone { .. } => "waits to run again alone",
             Self::OnRepairedCopy => "waits to run again on a repaired copy",
             Self::WithoutExporter => "waits to run again without the exporter that crashes",
         }
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_repetition_excuses_a_time_and_no_loss() {
-        let attempt = Attempt::first(0).next(Retry::Alone("too long".into(), Some(Box::new(result(Fate::Loses, 9000)))));
+        let attempt = Attempt::first(0).next(Retry::Alone { message: "too long".into(), loss: Some(Box::new(result(Fate::Loses, 9000))) });
         let mut repeated = result(Fate::Keeps, 700);
         attempt.keep_earlier_loss(&mut repeated);
         assert_eq!(repeated.survival.map(|event| (event.fate, event.down_ms)), Some((Fate::Loses, Some(700))));
@@ -142,7 +142,10 @@ mod tests {
 
     #[test]
     fn an_attempt_that_runs_alone_has_a_later_round() {
-        let mut open = vec![Attempt::first(0).next(Retry::Alone(String::new(), None)), Attempt::first(1).next(Retry::OnRepairedCopy)];
+        let mut open = vec![
+            Attempt::first(0).next(Retry::Alone { message: String::new(), loss: None }),
+            Attempt::first(1).next(Retry::OnRepairedCopy),
+        ];
         for expected in [(1, 40), (0, 1)] {
             let round: Vec<_> = Attempt::take_round(&mut open).iter().map(|attempt| (attempt.index, attempt.jobs(40))).collect();
             assert_eq!(round, [expected]);

@@ -60,7 +60,10 @@ impl Runner {
         }
 
         // Take what only the running deployment can tell, and take it down.
-        let mut retry = attempt.retry(case, round, &mut world, &end).await;
+        let mut retry = attempt.retry(case, &mut world, &end).await;
+        if retry.is_none() && round.is_crowded && self.is_only_late(index, case, &mut world, &end).await {
+            retry = Retry::after_late_step(&end);
+        }
         self.gather_evidence(&mut world).await;
         retry.take_if(|_| self.cancel.is_cancelled());
         let teardown = self.tear_down(case, places, &mut world, &mut end, retry.is_none()).await;

@@ -17,7 +17,7 @@ pub(super) struct End {
     pub(super) steps: Vec<StepResult>,
     checks: Vec<PassedCheck>,
     /// The index of the last one among the expanded steps.
-    last_step: Option<usize>,
+    pub(super) last_step: Option<usize>,
     /// The lines that lead to the step that failed.
     failed_lines: Vec<Line>,
     pub(super) tick: Tick,

@@ -7,7 +7,7 @@ use crate::{
     report::Event,
     scenario::{
         case::Case,
-        steps::{BoundStep, Failure, Step, World, recommendations, requests::saw, with_fix},
+        steps::{BoundStep, Circumstance, Failure, Step, World, recommendations, requests::saw, with_fix},
     },
     verdicts::{Cause, Outcome},
 };
@@ -45,6 +45,28 @@ impl Runner {
             }
         }
         end
+    }
+
+    /// Whether a time is all that the scenario has missed. The steps after the late one run for this, so that a repetition hides no loss.
+    pub(super) async fn is_only_late(&self, index: usize, case: &Case, world: &mut World, end: &End) -> bool {
+        // A mutant is meant to fail, and its baseline has passed under the same load.
+        if case.mutant.is_some() || !end.is_due_to(Circumstance::Late) {
+            return false;
+        }
+        let (Ok(steps), Some(late)) = (binding::bind(case), end.last_step) else { return false };
+        for (number, step) in steps.iter().enumerate().skip(late + 1) {
+            self.announce(index, &case.scenario, number, world).await;
+            world.go_to(number);
+            match self.call(index, step, world).await {
+                Some(Ok(())) => {}
+                Some(Err(failure)) if failure.is_due_to(Circumstance::Late) => {}
+                Some(Err(_)) | None => {
+                    world.go_to(late);
+                    return false;
+                }
+            }
+        }
+        true
     }
 
     /// A step may hold a password.

@@ -264,11 +264,6 @@ impl Run {
         Ok(lost)
     }
 
-    /// Whether the machine was short of processor time all along, which need not show in one long pause.
-    pub(crate) fn has_lagged(&self) -> bool {
-        self.heartbeat.has_lagged()
-    }
-
     /// Waits until the deployment is as healthy as before and stays so. Returns whether it is.
     pub(crate) async fn await_recovery(&self) -> Result<bool> {
         self.recover(self.steady_ms()).await

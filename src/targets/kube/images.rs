@@ -95,6 +95,10 @@ impl Cluster {
 
 /// The first image of a pod whose registry the node does not reach. An operator or a procedure may name one that the run did not import.
 pub(super) fn out_of_reach(pod: &Value) -> Option<Unsupported> {
+    // A pod that only lacks a sidecar, such as an exporter, can still be judged.
+    if ContainerStatus::lasting(pod).any(|status| status.is_running() && status.name == pod["spec"]["containers"][0]["name"]) {
+        return None;
+    }
     let status = ContainerStatus::all(pod).find(ContainerStatus::lacks_registry)?;
     let image = container_spec(pod, status.name)?["image"].as_str()?;
     let reason = format!("the cluster cannot reach its registry: {}", status.state);

@@ -14,7 +14,7 @@ use crate::{
     manifest::{ObjectKey, Place},
     plan::spec::{Property, declare},
     scenario::steps::{
-        Failure, Step, World,
+        Circumstance, Failure, Step, World,
         survival::{unless_stalled, workers},
         words,
     },
@@ -33,6 +33,9 @@ use std::{
     collections::BTreeMap,
     time::{Duration, Instant},
 };
+
+/// How long a recovery is awaited after its limit, to tell a late one from none.
+const OVERTIME: Duration = Duration::from_secs(10);
 
 /// What was broken and healed in this scenario.
 #[derive(Debug, Default)]
@@ -253,9 +256,15 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     let (run, began, limit) = (world.run().await?, fault_began(world)?, limit.0);
     recovery_is_due(world, began, limit, "the document", None);
     let (left, is_lasting) = (limit.saturating_sub(began.elapsed()), run.has_lasting_fault());
-    let settling = if is_lasting { run.await_masters(Some(left)).await? } else { run.await_goal(Goal::Recovered, Some(left)).await? };
+    let settle =
+        async |time| if is_lasting { run.await_masters(Some(time)).await } else { run.await_goal(Goal::Recovered, Some(time)).await };
+    let settling = settle(left).await?;
     let what = format!("Redis has not recovered after {:.1} s", limit.as_secs_f64());
-    world.is_settled(&run, &what, settling).await?;
+    if let Err(failure) = world.is_settled(&run, &what, settling).await {
+        let may_be_late = failure.is_violation() && world.stage.case.mutant.is_none();
+        let is_late = may_be_late && settle(OVERTIME).await.is_ok_and(|settling| settling.problems.is_empty());
+        return Err(failure.due_to(is_late.then_some(Circumstance::Late)));
+    }
     // Earlier steps may have used up the time. The last change of roles shows when it was over.
     let took = began.elapsed().saturating_sub(if left.is_zero() { run.steady_for() } else { Duration::ZERO });
     if left.is_zero() && took > limit {

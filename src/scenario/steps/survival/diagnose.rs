@@ -5,7 +5,7 @@ use crate::{
     manifest::Index,
     rules,
     rules::{Diagnosis, Facts},
-    scenario::steps::{Circumstance, Failure, Step, World, survival::judge},
+    scenario::steps::{Failure, Step, World, survival::judge},
     survival::{
         Severity,
         check::{STALLED, check},
@@ -15,10 +15,9 @@ use crate::{
     },
 };
 
-/// A failure that came from waiting is no verdict if the machine stalled. If it only lagged, the scenario runs again alone.
+/// A failure that came from waiting is no verdict if the machine stalled.
 pub(in crate::scenario::steps) fn unless_stalled(run: &Run, failure: Failure) -> Failure {
-    let lag = (failure.is_violation() && run.has_lagged()).then_some(Circumstance::Late);
-    failure.due_to(lag).stalled_if(run.stall().map(|stall| format!("{STALLED} ({stall})")))
+    failure.stalled_if(run.stall().map(|stall| format!("{STALLED} ({stall})")))
 }
 
 /// Whether a single Redis lost writes from before the fault, in a scenario that has only clients that keep writing.

@@ -221,7 +221,7 @@ fn result_of(world: &mut World, result: &ScenarioResult) -> Option<Survival> {
 /// What replaces a failure that the limit of open files may have caused.
 fn lacks_files(outcome: &Outcome) -> Option<Failure> {
     let (Outcome::Failed { message, .. } | Outcome::Broken { message, .. }) = outcome else { return None };
-    open_files::doubt(message).map(|doubt| Failure::broken(format!("{doubt}. Seen: {message}")))
+    open_files::as_cause(message).map(|doubt| Failure::broken(format!("{doubt}. Seen: {message}")))
 }
 
 /// Moves an error to the refused object that it misses. What is written twice in its file becomes its evidence.
