@@ -5,7 +5,6 @@ use crate::{
     manifest::{Container, ManifestSet, Quantity, Workload},
     plan::spec::Property,
     targets::FEW_WORKERS,
-    verdicts::survival::Event,
 };
 use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
@@ -24,8 +23,7 @@ impl Case {
     /// Whether a step needs more nodes than the manifests show.
     fn asks_for_nodes(&self) -> bool {
         let steps = &self.scenario.steps;
-        let ends_of_events = steps.arguments(Property::InjectsEndOfEvent).filter_map(|name| name.parse::<Event>().ok());
-        let hits_a_node = self.injected().chain(ends_of_events).any(|event| event.traits().hits_node);
+        let hits_a_node = self.injected_at_least_in_part().any(|event| event.traits().hits_node);
         // Built-in features state the nodes that they need for more pods. A team is not asked to.
         let may_grow = steps.have(Property::MayAddPods) && !self.is_built_in();
         steps.have(Property::NeedsNodes) || hits_a_node || may_grow

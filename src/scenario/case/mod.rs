@@ -248,6 +248,11 @@ impl Case {
         self.scenario.steps.arguments(Property::InjectsEvent).filter_map(|name| name.parse().ok())
     }
 
+    /// The same, and those of which a step injects only the last fault.
+    fn injected_at_least_in_part(&self) -> impl Iterator<Item = survival::Event> {
+        self.injected().chain(self.scenario.steps.arguments(Property::InjectsEndOfEvent).filter_map(|name| name.parse().ok()))
+    }
+
     /// Whether the scenario has that tag.
     #[must_use]
     pub fn is_tagged(&self, tag: &str) -> bool {

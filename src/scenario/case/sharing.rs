@@ -32,7 +32,7 @@ impl Case {
     #[must_use]
     pub fn manner(&self) -> Manner {
         let has_disturbing_step = self.scenario.steps.have(Property::DisturbsCluster);
-        if self.is_tagged(DISRUPTIVE) || has_disturbing_step || self.injected().any(|event| event.spec().disruptive) {
+        if self.is_tagged(DISRUPTIVE) || has_disturbing_step || self.injected_at_least_in_part().any(|event| event.spec().disruptive) {
             Manner::Disturbs
         } else if self.is_tagged(SHARED) {
             Manner::Looks
@@ -272,6 +272,15 @@ mod tests {
 
     fn case(name: &str, repetition: usize, tags: &[&str]) -> Case {
         Case { repetition, ..Case::sample(name, tags).with_steps(&["Given Redis runs"]) }
+    }
+
+    #[rstest::rstest]
+    #[case("When 'node-lost' happens to it", Manner::Disturbs)]
+    #[case("When the last fault of 'node-lost' happens to it", Manner::Disturbs)]
+    #[case("When a default storage class is set", Manner::Disturbs)]
+    #[case("When the last fault of 'pod-deleted' happens to it", Manner::Changes)]
+    fn a_step_that_disturbs_the_cluster_needs_no_tag(#[case] step: &str, #[case] expected: Manner) {
+        assert_eq!(Case::sample("a", &[]).with_steps(&[step]).manner(), expected);
     }
 
     #[tokio::test]

@@ -49,6 +49,7 @@ async fn a_cluster_without_a_default_class(world: &mut World) -> Step {
     set_default(world, class.ok_or_else(|| Failure::broken("the cluster has no default storage class to start from"))?, false).await
 }
 
+declare!(a_default_class_is_set: DisturbsCluster);
 /// Makes a storage class the cluster's default, so that waiting claims without a class get a volume.
 #[when("a default storage class is set")]
 async fn a_default_class_is_set(world: &mut World) -> Step {

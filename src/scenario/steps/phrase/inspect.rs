@@ -73,4 +73,13 @@ mod tests {
         let found = format!("{:?}", inspect(&Step::builder().keyword(String::new()).ty(ty).value(text.into()).build()));
         assert!(found.contains(expected), "{found}");
     }
+
+    #[test]
+    fn the_check_and_the_forms_are_worded_as_they_are_read() {
+        assert!(Function::with_attributes().any(|function| readable(function.pattern.as_str()) == Check::EXPRESSION));
+        for kind in NAMED_IN_FORMS {
+            let words = format!("{kind} {{string}}");
+            assert!(GRAMMAR.0.iter().flat_map(|parameter| parameter.forms).any(|form| form.ends_with(&words)), "no form has: {words}");
+        }
+    }
 }

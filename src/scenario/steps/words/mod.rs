@@ -363,9 +363,12 @@ pub(super) struct Check {
 }
 
 impl Check {
+    /// That of its step. An attribute takes only a literal, so a test compares the two.
+    pub(super) const EXPRESSION: &str = "{part}{subject} {comparison}{wait}";
+
     /// `None` for any other step, and for one with a bad parameter.
     pub(super) fn of_step(text: &str) -> Option<Self> {
-        let mut next = GRAMMAR.read("{part}{subject} {comparison}{wait}", text)?;
+        let mut next = GRAMMAR.read(Self::EXPRESSION, text)?;
         Some(Self { part: next.parse().ok()?, subject: next.parse().ok()?, comparison: next.parse().ok()?, wait: next.parse().ok()? })
     }
 

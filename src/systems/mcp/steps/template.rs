@@ -50,7 +50,7 @@ fn set_database(object: &mut Object, database: u64) {
     }
 }
 
-declare!(a_server_is_added_from_the_template: MayAddObjects);
+declare!(a_server_is_added_from_the_template: MayAddPods, MayAddObjects);
 /// Fills in `template/k8s/deployment.yaml` with this name, the next database and the next port, and applies it. No file is changed.
 #[when(expr = "the server {string} is added from the template")]
 async fn a_server_is_added_from_the_template(world: &mut World, name: String) -> Step {

@@ -157,7 +157,7 @@ pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> St
     Ok(())
 }
 
-declare!(the_manifests_of_the_variant: MayAddPods, Names(1, "variant"));
+declare!(the_manifests_of_the_variant: OnlyReads, MayAddPods, Names(1, "variant"));
 /// Reads a variant of the config file, or an overlay, without applying it. A chart may render to nothing.
 #[given(expr = "the manifests of the variant {string}")]
 async fn the_manifests_of_the_variant(world: &mut World, name: String) -> Step {

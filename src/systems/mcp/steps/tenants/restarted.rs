@@ -136,7 +136,7 @@ async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: S
     }
 }
 
-declare!(redis_is_scaled_to_zero: InjectsFault, MayAddPods);
+declare!(redis_is_scaled_to_zero: InjectsFault);
 /// Scales Redis to zero replicas and waits until its pod is gone.
 #[when("Redis is scaled to zero")]
 async fn redis_is_scaled_to_zero(world: &mut World) -> Step {
