@@ -108,6 +108,7 @@ impl Settings<'_> {
             |runtime, events| self.show_progress(runtime, events),
             self.flags.keep,
             Keeping::at_most(if self.flags.keep { keep::MOST } else { 0 }),
+            // A new cluster gets only the nodes that the cases need, so they are also selected before it starts.
             |session| Some(self.select_cases(session).cases),
         )
     }

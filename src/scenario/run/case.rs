@@ -65,7 +65,9 @@ impl Runner {
             retry = Retry::after_late_step(&end);
         }
         self.gather_evidence(&mut world).await;
-        retry.take_if(|_| self.cancel.is_cancelled());
+        if self.cancel.is_cancelled() {
+            retry = None;
+        }
         let teardown = self.tear_down(case, places, &mut world, &mut end, retry.is_none()).await;
 
         // Write the result.

@@ -16,8 +16,7 @@ use serde_json::json;
 use std::{ops::ControlFlow, time::Instant};
 
 impl Runner {
-    /// `index` is that of the case.
-    pub(super) async fn steps(&self, index: usize, case: &Case, world: &mut World) -> End {
+    pub(super) async fn steps(&self, case_index: usize, case: &Case, world: &mut World) -> End {
         let scenario = case.scenario.as_ref();
         if scenario.steps.is_empty() {
             return end_of_draft(scenario);
@@ -28,18 +27,18 @@ impl Runner {
             Err(outcome) => return End::new(outcome),
         };
         let mut end = End::new(Outcome::Passed);
-        for (number, step) in steps.iter().enumerate() {
-            self.announce(index, scenario, number, world).await;
-            world.go_to(number);
+        for (step_index, step) in steps.iter().enumerate() {
+            self.announce(case_index, scenario, step_index, world).await;
+            world.go_to(step_index);
             let began = Instant::now();
-            let Some(result) = self.call(index, step, world).await else {
-                end.outcome = Outcome::Skipped { reason: format!("interrupted while: {}", scenario.written(number)) };
+            let Some(result) = self.call(case_index, step, world).await else {
+                end.outcome = Outcome::Skipped { reason: format!("interrupted while: {}", scenario.written(step_index)) };
                 break;
             };
-            end.record_step(scenario, number, began.elapsed());
+            end.record_step(scenario, step_index, began.elapsed());
             end.record_checks(saw::take(world));
             if let Err(failure) = result
-                && fail_or_warn(scenario, number, explain(world, step, failure), world, &mut end).is_break()
+                && fail_or_warn(scenario, step_index, explain(world, step, failure), world, &mut end).is_break()
             {
                 break;
             }
@@ -71,36 +70,36 @@ impl Runner {
 
     /// A step may hold a password.
     fn learn_secrets(&self, scenario: &Scenario) {
-        for line in (0..scenario.steps.len()).flat_map(|number| scenario.lines(number)) {
+        for line in (0..scenario.steps.len()).flat_map(|step_index| scenario.lines(step_index)) {
             self.store.redactor().learn_from_output(line.step().as_bytes());
         }
     }
 
     /// Names the step in the progress and in the timeline. Before a fault, a demo shows the healthy deployment for a moment.
-    async fn announce(&self, index: usize, scenario: &Scenario, number: usize, world: &World) {
-        if !self.calm.is_zero() && Property::InjectsFault.is_of(&scenario.steps[number]) {
+    async fn announce(&self, case_index: usize, scenario: &Scenario, step_index: usize, world: &World) {
+        if !self.calm.is_zero() && Property::InjectsFault.is_of(&scenario.steps[step_index]) {
             tokio::select! {
                 () = pause(self.calm) => {}
-                never = self.follow(index, world.clients()) => match never {},
+                never = self.follow(case_index, world.clients()) => match never {},
             }
         }
-        if !scenario.continues(number) {
-            let text = scenario.written(number);
-            self.emit(Event::StepStarted { index, text: self.store.redactor().text(&text) });
+        if !scenario.continues(step_index) {
+            let text = scenario.written(step_index);
+            self.emit(Event::StepStarted { index: case_index, text: self.store.redactor().text(&text) });
             world.evidence().timeline("step", json!({ "text": text }));
         }
-        if let [_, .., inner] = &scenario.lines(number)[..] {
+        if let [_, .., inner] = &scenario.lines(step_index)[..] {
             world.evidence().timeline("inner-step", json!({ "text": inner.step() }));
         }
     }
 
     /// Calls the function of the step, and reports its waits and its clients meanwhile. `None` if the run is interrupted.
-    async fn call(&self, index: usize, step: &BoundStep, world: &mut World) -> Option<Step> {
+    async fn call(&self, case_index: usize, step: &BoundStep, world: &mut World) -> Option<Step> {
         let clients = world.clients();
         tokio::select! {
-            result = watched(self.waits_of(index), step.call(world)) => Some(result),
+            result = watched(self.waits_of(case_index), step.call(world)) => Some(result),
             () = self.cancel.cancelled() => None,
-            never = self.follow(index, clients) => match never {},
+            never = self.follow(case_index, clients) => match never {},
         }
     }
 }
@@ -119,15 +118,15 @@ pub(super) fn explain(world: &World, step: &BoundStep, failure: Failure) -> Fail
 }
 
 /// Ends the scenario with the failure, unless the step is only recommended. Says whether the next step runs.
-fn fail_or_warn(scenario: &Scenario, number: usize, failure: Failure, world: &mut World, end: &mut End) -> ControlFlow<()> {
-    let is_required = Property::TakesManifestsAsWritten.is_of(&scenario.steps[number]);
+fn fail_or_warn(scenario: &Scenario, step_index: usize, failure: Failure, world: &mut World, end: &mut End) -> ControlFlow<()> {
+    let is_required = Property::TakesManifestsAsWritten.is_of(&scenario.steps[step_index]);
     let warned = if is_required { Err(failure) } else { recommendations::warn_if_recommended(world, failure) };
     match warned {
-        Ok(()) if scenario.steps.role(number) == StepType::Then => ControlFlow::Continue(()),
+        Ok(()) if scenario.steps.role(step_index) == StepType::Then => ControlFlow::Continue(()),
         // The remaining steps need what this one was to set up.
         Ok(()) => ControlFlow::Break(()),
         Err(failure) => {
-            end.fail_at(scenario, number, failure);
+            end.fail_at(scenario, step_index, failure);
             ControlFlow::Break(())
         }
     }
