@@ -22,14 +22,6 @@ impl Redactor {
             }
         }
     }
-
-    /// A title without secrets. Its plain words stay: a hole in "a wrong password is refused" would give that password away.
-    pub(crate) fn title(&self, title: &str) -> String {
-        let is_plain =
-            |word: &str| word.len() < 12 && word.trim_end_matches([',', '.', ':']).bytes().all(|letter| letter.is_ascii_lowercase());
-        let words: Vec<String> = title.split(' ').map(|word| if is_plain(word) { word.to_owned() } else { self.text(word) }).collect();
-        words.join(" ")
-    }
 }
 
 #[cfg(test)]

@@ -73,8 +73,15 @@ pub(super) fn confine(
 /// Gives each system the base's `start`, if the change lets more start. Returns whether it does.
 fn hold_back_start(base: &Config, changed: &mut Value) -> bool {
     let mut starts_more = false;
-    for (name, allowed) in &base.systems.start {
-        let Some(system) = changed.get_mut("systems").and_then(|systems| systems.get_mut(name)?.as_object_mut()) else { continue };
+    let Some(systems) = changed.get_mut("systems").and_then(Value::as_object_mut) else { return false };
+    for (name, system) in systems {
+        let Some(system) = system.as_object_mut().filter(|system| system.contains_key("features")) else { continue };
+        let allowed: &[String] = match base.systems.start.get(name) {
+            Some(allowed) => allowed,
+            None if base.systems.start.is_empty() || base.systems.own.contains_key(name) => continue,
+            // A new or renamed system must not get around the key.
+            None => &[],
+        };
         if !system.get("start").is_some_and(|start| names_only(start, allowed)) {
             system.insert("start".into(), json!(allowed));
             starts_more = true;

@@ -28,7 +28,9 @@ impl ManifestSet {
             let object = workload.object;
             let runs_once = object.kind() == "Job" || object.restart() != Restart::Always;
             let has_tools = workload.containers().all(|container| container.init || container.image().family().is_some());
-            let is_for_it = is_cluster || roles.clients.iter().any(|client| client.id.workload == object.key());
+            let spec = object.json["spec"].to_string().to_lowercase();
+            let forms_cluster = is_cluster && ["--cluster", "cluster meet"].iter().any(|words| spec.contains(words));
+            let is_for_it = forms_cluster || roles.clients.iter().any(|client| client.id.workload == object.key());
             if runs_once && has_tools && is_for_it {
                 jobs.push(object);
             }

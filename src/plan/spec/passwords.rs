@@ -1,6 +1,6 @@
 //! Finds the passwords that the steps of a feature hold, before any of them runs.
 
-use super::{Document, Scenario, SpecError};
+use super::{Document, SpecError};
 use crate::base::redact::Redactor;
 use cucumber::gherkin;
 
@@ -13,13 +13,6 @@ impl Document {
                 teach_step(step, redactor);
             }
         }
-    }
-}
-
-impl Scenario {
-    /// Whether it is a row of an outline, which stands below its steps.
-    pub(crate) fn is_example(&self) -> bool {
-        self.steps.last().is_some_and(|step| self.place.line > step.position.line as u64)
     }
 }
 

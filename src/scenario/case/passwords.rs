@@ -4,6 +4,9 @@ use super::Case;
 use crate::{base::redact::Redactor, plan::spec::Scenario};
 use std::sync::Arc;
 
+/// Steps use these as passwords that must fail. A hole in "a wrong password is refused" would hide nothing.
+const ADJECTIVES: [&str; 8] = ["wrong", "bad", "invalid", "incorrect", "old", "new", "other", "another"];
+
 /// The same cases. The names of a team's own have no password of their features or manifests.
 pub(super) async fn hide_in_names(mut cases: Vec<Case>) -> Vec<Case> {
     for of_system in cases.chunk_by_mut(|one, other| Arc::ptr_eq(&one.subject, &other.subject)) {
@@ -13,6 +16,7 @@ pub(super) async fn hide_in_names(mut cases: Vec<Case>) -> Vec<Case> {
         }
         let subject = Arc::clone(&of_system[0].subject);
         let redactor = Redactor::default();
+        redactor.learn_names(ADJECTIVES);
         // The first step reports manifests that cannot be read.
         if let Ok(set) = subject.manifests().await {
             set.teach_secrets(&redactor);
@@ -26,10 +30,10 @@ pub(super) async fn hide_in_names(mut cases: Vec<Case>) -> Vec<Case> {
 }
 
 fn hide(case: &mut Case, redactor: &Redactor) {
-    case.feature = redactor.title(&case.feature);
-    case.promise = redactor.title(&case.promise);
+    case.feature = redactor.text(&case.feature);
+    case.promise = redactor.text(&case.promise);
     let written = &case.scenario.name;
-    let name = if case.scenario.is_example() { redactor.text(written) } else { redactor.title(written) };
+    let name = redactor.text(written);
     if name == *written {
         return;
     }

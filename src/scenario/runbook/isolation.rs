@@ -69,12 +69,13 @@ impl Isolation {
         self.has_refused.load(Ordering::Relaxed)
     }
 
-    /// Starts the command. Where this process may mount, the command sees `program` at the path of each installed tool.
-    pub(super) fn spawn(&self, command: &mut Command, program: &Path) -> io::Result<Child> {
+    /// Starts the command. Where this process may mount, the command sees `program` at the path of each installed tool,
+    /// and cannot write to the `protected` folders.
+    pub(super) fn spawn(&self, command: &mut Command, program: &Path, protected: &[PathBuf]) -> io::Result<Child> {
         let runtime = tokio::runtime::Handle::current();
         let start = || {
             let _entered = runtime.enter();
-            cover(&self.files(), program).and_then(|()| command.spawn())
+            cover(&self.files(), program, protected).and_then(|()| command.spawn())
         };
         // A mount namespace belongs to one thread and its children.
         std::thread::scope(|scope| scope.spawn(start).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -115,12 +116,13 @@ fn needs_no_quotes(word: &str) -> bool {
     word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-@+".contains(letter))
 }
 
-/// Mounts the program over these files, for this thread only. It does nothing if it may not mount.
+/// Mounts the program over these files and makes the folders read-only, for this thread only. It does nothing if it may not mount.
 #[cfg(target_os = "linux")]
-fn cover(files: &BTreeSet<PathBuf>, program: &Path) -> io::Result<()> {
+fn cover(files: &BTreeSet<PathBuf>, program: &Path, protected: &[PathBuf]) -> io::Result<()> {
     use nix::{
         mount::{MsFlags, mount},
         sched::{CloneFlags, unshare},
+        sys::statvfs::statvfs,
     };
     const NONE: Option<&str> = None;
     // Without the second call, the mounts could reach the rest of the machine.
@@ -131,11 +133,18 @@ fn cover(files: &BTreeSet<PathBuf>, program: &Path) -> io::Result<()> {
     for file in files {
         mount(Some(program), file, NONE, MsFlags::MS_BIND, NONE)?;
     }
+    for folder in protected.iter().filter(|folder| folder.is_dir()) {
+        mount(Some(folder), folder, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
+        // In a user namespace, a remount must keep these flags.
+        let kept =
+            MsFlags::from_bits_truncate(statvfs(folder)?.flags().bits()) & (MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC);
+        mount(NONE, folder, NONE, kept | MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY, NONE)?;
+    }
     Ok(())
 }
 
 #[cfg(not(target_os = "linux"))]
-fn cover(_files: &BTreeSet<PathBuf>, _program: &Path) -> io::Result<()> {
+fn cover(_files: &BTreeSet<PathBuf>, _program: &Path, _protected: &[PathBuf]) -> io::Result<()> {
     Ok(())
 }
 

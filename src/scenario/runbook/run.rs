@@ -201,7 +201,7 @@ impl Runbook {
             false => Some(Isolation::of(&mut command, &server).await.map_err(no_room)?),
         };
         let spawned = match &isolation {
-            Some(isolation) => isolation.spawn(&mut command, &self.program),
+            Some(isolation) => isolation.spawn(&mut command, &self.program, &self.scope.set.bound_data_folders()),
             None => command.spawn(),
         };
         let mut child = spawned.map_err(no_shell)?;

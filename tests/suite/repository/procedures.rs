@@ -19,11 +19,13 @@ fn verify(compose: &str, steps: &str) -> (Answer, bool) {
     let feature = format!("Feature: F\n@TILL-1\nRule: R\nScenario: S\nGiven Redis runs\nAnd clients have written keys\n{steps}\n");
     let config = "systems: {till: {features: till.feature, manifests: compose.yaml}}";
     let repository = Repository::of(&[("compose.yaml", compose), ("till.feature", &feature), ("redis-conformance.yaml", config)]);
+    repository.write(&[("data/dump.rdb", "own")]);
     for tool in ["docker", "docker-compose", "podman", "helm", "keydb-cli", "sudo", "ssh"] {
         repository.write(&[(&format!("tools/{tool}"), "#!/bin/sh\n[ -z \"$REPOSITORY_ROOT\" ] || touch \"$REPOSITORY_ROOT/called\"\n")]);
     }
     let answer =
         repository.shell("chmod +x tools/*; TOOLS=$PWD/tools PATH=$PWD/tools:$PATH DOCKER_HOST=unix://$PWD/none $PROGRAM verify till");
+    assert_eq!(repository.shell("cat data/dump.rdb").output, "own");
     (answer, repository.root().join("called").exists())
 }
 
@@ -112,4 +114,13 @@ fn a_command_on_this_machine_gets_the_tools_of_the_machine() {
     let (answer, was_called) =
         verify(COMPOSE, "When the command \"docker ps; kubectl get pods\" is run on this machine\nThen the answer is a success");
     assert!(answer.code == 0 && was_called, "{}", answer.output);
+}
+
+#[rstest]
+#[case::by_its_path("rm -f ./data/dump.rdb")]
+#[case::from_within("cd data; rm dump.rdb || true")]
+#[case::by_a_copy("docker compose exec redis redis-cli SAVE; docker compose cp redis:/data/dump.rdb data")]
+fn the_bound_folder_of_the_own_redis_stays_as_it_is(#[case] script: &str) {
+    let steps = commands(&format!("cd \"$REPOSITORY_ROOT\"; {script}")) + KEPT;
+    expect(&COMPOSE.replace("'data:", "'./data:"), &steps, 3, "the data of your own Redis");
 }

@@ -1,24 +1,52 @@
-//! Records the names by which commands of Docker mean a service: its project, its files and its containers.
+//! Records the names by which commands of Docker mean a service: its project, its files, its containers and its bind mounts.
 //!
 //! They are kept in `Object::places`, because a copy of the project in another folder must give equal objects.
 
-use crate::manifest::{ManifestSet, Object};
+use crate::manifest::{
+    ManifestSet, Object, Roles,
+    object::{
+        files::normal,
+        json::{list, text},
+    },
+};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
 const PROJECT: &str = "/compose-project/";
 const CONTAINER_NAME: &str = "/compose-container/";
+/// Followed by `TARGET:SOURCE`.
+const BINDS: &str = "/compose-binds/";
 const FILES: &str = "/compose-files/";
 
-pub(super) fn record(set: &mut ManifestSet, project: &str, files: &[PathBuf], services: &Value) {
+pub(super) fn record(set: &mut ManifestSet, project: &str, folder: &Path, files: &[PathBuf], services: &Value) {
     for service in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
         service.places.insert(format!("{PROJECT}{project}"), service.place.clone());
         if let Some(name) = services[service.service_name()]["container_name"].as_str() {
             service.places.insert(format!("{CONTAINER_NAME}{name}"), service.place.clone());
         }
+        for bind in list(&services[service.service_name()], "/volumes").iter().filter(|volume| volume["type"] == "bind") {
+            let source = normal(&folder.join(text(bind, "/source")));
+            service.places.insert(format!("{BINDS}{}:{}", text(bind, "/target"), source.display()), service.place.clone());
+        }
         for file in files.iter().filter_map(|file| file.file_name()) {
             service.places.insert(format!("{FILES}{}", file.display()), service.place.clone());
         }
+    }
+}
+
+impl ManifestSet {
+    /// The folders of this machine in which the user's own Redis keeps its data. A scenario has a volume in their place.
+    pub(crate) fn bound_data_folders(&self) -> Vec<PathBuf> {
+        let mut folders = Vec::new();
+        for redis in Roles::of(self).redis {
+            let Some(service) = self.get(&redis.server.id.workload) else { continue };
+            for (target, source) in service.recorded(BINDS).filter_map(|bind| bind.split_once(':')) {
+                if Path::new(&redis.data.dir).starts_with(target) && Path::new(source).file_name().is_some() {
+                    folders.push(PathBuf::from(source));
+                }
+            }
+        }
+        folders
     }
 }
 

@@ -136,7 +136,7 @@ pub(crate) fn load(
     let services = project.model["services"].clone();
     let name = text(&project.model, "/name").to_owned();
     let (mut set, untested) = project.into_set(remarks)?;
-    identity::record(&mut set, &name, files, &services);
+    identity::record(&mut set, &name, &folder, files, &services);
     development::mark(&mut set, files, &services);
     Ok(Some((set, [unread, untested].concat())))
 }

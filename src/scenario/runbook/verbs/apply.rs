@@ -19,11 +19,11 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         return Err(Halt::error(format!("unexpected argument: {word}; give -k FOLDER or -f FILE")));
     }
     let objects = objects(call, &args).await?;
+    let objects = call.without_not_started(objects)?;
     let mut before = Vec::new();
     for object in &objects {
         before.push(call.target.get(&object.key()).await?);
     }
-    call.may_start(&objects)?;
     let applied = call.target.apply(&objects).await?;
     for (object, before) in objects.iter().zip(before) {
         let after = call.target.get(&object.key()).await?;

@@ -34,7 +34,7 @@ mod yaml;
 use super::{scope::Scope, tools::Tool, wire::Tag};
 use crate::{
     config_file::not_under_start,
-    manifest::Object,
+    manifest::{Object, Workload},
     targets::{Applied, ContainerRef, Target},
 };
 use flags::Args;
@@ -76,6 +76,23 @@ impl Call {
         }
     }
 
+    /// Refuses a label selector that means only such workloads: the command would succeed and do nothing.
+    fn may_select(&self, selector: &str) -> Result<(), Halt> {
+        let selected = self.scope.set.workloads().filter(|workload| has_labels(workload, selector));
+        let selected: Vec<Object> = selected.map(|workload| workload.object.clone()).collect();
+        self.without_not_started(selected).map(drop)
+    }
+
+    /// The objects without such workloads. It refuses them if no other workload is among the objects.
+    fn without_not_started(&self, objects: Vec<Object>) -> Result<Vec<Object>, Halt> {
+        let (left_out, rest): (Vec<Object>, Vec<Object>) =
+            objects.into_iter().partition(|object| self.scope.not_started.contains(&object.key()));
+        if !rest.iter().any(Object::starts_pods) {
+            self.may_start(&left_out)?;
+        }
+        Ok(rest)
+    }
+
     async fn say(&self, tag: Tag, bytes: Vec<u8>) -> Result<(), Halt> {
         self.said.send((tag, bytes)).await.map_err(|_| Halt::Unheard)
     }
@@ -104,6 +121,12 @@ impl Call {
         }
         Ok(all)
     }
+}
+
+/// Whether the pods of a workload have each `KEY=VALUE` of a selector.
+fn has_labels(workload: &Workload<'_>, selector: &str) -> bool {
+    let labels = access::texts(&workload.object.json, &format!("{}/metadata/labels", workload.template));
+    selector.replace("==", "=").split(',').all(|term| labels.iter().any(|(key, value)| term == format!("{key}={value}")))
 }
 
 /// The verbs: name, what it does, and its own flags, written as those of every verb.
@@ -160,6 +183,7 @@ pub(super) async fn carry_out(call: &mut Call, program: &str, words: &[String]) 
                 None => Err(Halt::refused(program, "it would act on this machine; use it only before `docker` or `kubectl`")),
             }
         }
+        Some(Tool::RedisClient) if words == ["--version"] => call.line(format!("{program} of redis-conformance")).await,
         Some(Tool::RedisClient) => {
             let is_compose = call.scope.set.objects.iter().any(Object::is_of_compose);
             let exec = if is_compose { "docker compose exec SERVICE" } else { "kubectl exec POD --" };
@@ -174,6 +198,7 @@ pub(super) async fn carry_out(call: &mut Call, program: &str, words: &[String]) 
 
 async fn kubectl(call: &mut Call, words: &[String]) -> Result<(), Halt> {
     let (verb, args) = parse(words)?;
+    args.all("selector").try_for_each(|selector| call.may_select(selector))?;
     dispatch(&verb, call, args).await
 }
 

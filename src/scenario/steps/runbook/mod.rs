@@ -125,6 +125,10 @@ async fn first_sync_is_over(world: &mut World) -> Step {
 
 /// Runs a block, which must succeed. Where Sentinels watch a master it may give its place to another.
 pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, directory: &Path, environment: &[(&str, &str)]) -> Step {
+    let own_data = world.stage.scope_of_runbooks().set.bound_data_folders();
+    if let Some(folder) = own_data.iter().find(|folder| names_folder(&block.text, folder)) {
+        return Err(uses_own_data(what, folder));
+    }
     if world.engine.run.is_some() {
         let has = |wanted: &[&str]| block.text.split_whitespace().any(|word| wanted.iter().any(|one| word.eq_ignore_ascii_case(one)));
         world.grounds.block_flushes |= has(&["flushall", "flushdb"]);
@@ -153,6 +157,9 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     let line =
         output.failed_line.map_or_else(|| block.place.clone(), |line| crate::manifest::Place { line, column: 0, ..block.place.clone() });
     let line = world.stage.original_place(line);
+    if let Some(folder) = own_data.first().filter(|_| output.stderr.contains("Read-only file system")) {
+        return Err(uses_own_data(what, folder));
+    }
     if let Some(trouble) = output.trouble() {
         return Err(Failure::broken(format!("{what} could not be tested: {trouble}")).standing_at([line]));
     }
@@ -186,6 +193,20 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
 }
 
+/// Whether a script has a path in this folder of the machine. Other absolute paths, and those after `SERVICE:`, are a container's.
+fn names_folder(script: &str, folder: &Path) -> bool {
+    let script = script.replace(['"', '\''], "");
+    let commands = script.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let words = commands.flat_map(|line| line.split([' ', '\t', ';', '=', '>', '<']));
+    let mut paths = words.filter(|word| word.contains('/') && !word.contains(':')).map(Path::new);
+    paths.any(|path| path.starts_with(folder) || path.is_relative() && path.iter().any(|part| Some(part) == folder.file_name()))
+}
+
+fn uses_own_data(what: &str, folder: &Path) -> Failure {
+    let remedy = "reach the scenario's data with `docker compose cp` or `docker compose exec`";
+    Failure::broken(format!("{what} was refused: {} holds the data of your own Redis; {remedy}", folder.display()))
+}
+
 fn record_stops(run: &Run, call: &KubectlCall) {
     call.lifecycle.stopped.iter().for_each(|container| run.record_stop(container, true));
     call.lifecycle.started.iter().for_each(|container| run.record_stop(container, false));
@@ -193,7 +214,8 @@ fn record_stops(run: &Run, call: &KubectlCall) {
 
 /// Docker keeps all files of a container that it restarts, so the same command may work there.
 fn misses_a_file_after_a_restart(run: &Run, call: &KubectlCall) -> bool {
-    call.stderr.contains("No such file") && run.observation.borrow().faults.iter().any(|fault| !fault.stops.is_empty())
+    let is_outside_the_data = call.stderr.contains("No such file") && !call.stderr.contains(run.plan.redis.data.dir.as_str());
+    is_outside_the_data && run.observation.borrow().faults.iter().any(|fault| !fault.stops.is_empty())
 }
 
 /// The container that was not started and that a command speaks of: beside Redis by its own name (`-c exporter`), elsewhere by its workload's

@@ -66,7 +66,7 @@ pub(super) async fn named(call: &Call, naming: Naming, name: &str, args: &Args) 
     let index = args.number("index")?;
     containers.retain(|container| container.name_by(naming) == name && index.is_none_or(|index| index == container.number));
     if containers.is_empty() {
-        return Err(Halt::Refused(format!("the scenario has no container for {name}; name one of these: {known}")));
+        return Err(Halt::Refused(format!("the scenario has no container for {name}, or no image for it; name one of these: {known}")));
     }
     Ok(containers)
 }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     base::wait::{Look, Until},
-    manifest::{Object, Place},
+    manifest::{Object, Place, guard::real},
     targets::{ContainerRef, TargetError},
 };
 use serde_json::{Value, json};
@@ -99,6 +99,10 @@ impl Transfer {
             return Err(Halt::error(format!("the directory {} does not exist", folder.display())));
         }
         let local = if self.local.is_dir() { self.local.join(last_part(&self.remote)) } else { self.local.clone() };
+        let parent = real(local.parent().unwrap_or(&local));
+        if call.scope.set.bound_data_folders().iter().any(|folder| parent.starts_with(real(folder)) || real(&local) == real(folder)) {
+            return Err(Halt::refused("cp", "it would write to the data of your own Redis; copy to another folder"));
+        }
         down(call, container, &self.remote, &local).await
     }
 }
