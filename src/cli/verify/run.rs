@@ -247,7 +247,7 @@ impl<'a> Verification<'a> {
             None => print(&text())?,
             Some(Request::Tests(_) | Request::Serve) => send(&Message::Report(text()))?,
             Some(Request::Compare(_)) => {
-                send(&Message::Finished { results: self.session.results(&run.verdict), reason: run.exit().reason })?
+                send(&Message::Finished { results: self.session.results(&run.verdict), reason: run.exit().reason })?;
             }
         }
         for report in &flags.reports {
