@@ -252,7 +252,8 @@ mod tests {
         fn the_url_holds_any_login(username in proptest::option::of("[a-z@:/]{1,4}"), password in "[ -~é]{1,12}") {
             let login = Endpoint { username, password: Some(password.into()), ..Endpoint::new("127.0.0.1", 7) };
             let url = Master { address: (Ipv4Addr::LOCALHOST, 7).into(), login: login.clone() }.url();
-            assert_eq!(url.parse::<Endpoint>().unwrap(), login);
+            let username = login.username.clone().or_else(|| Some("default".into()));
+            assert_eq!(url.parse::<Endpoint>().unwrap(), Endpoint { username, ..login });
         }
     }
 }

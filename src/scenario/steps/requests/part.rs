@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     manifest::{Object, pointer, schema},
-    scenario::steps::words::{Comparison, Layout, Meaning, Part, Unit, Units},
+    scenario::steps::words::{Command, Comparison, Layout, Meaning, Part, Unit, Units},
 };
 
 /// The counters of `INFO` whose line is left out while they are 0.
@@ -103,7 +103,7 @@ fn length(answer: &Answer) -> Selected {
 /// A field with the meaning that its name has in this answer.
 fn of_field(answer: &Answer, mut value: Typed, name: &str) -> Seen {
     let kind = &answer.origin.kind;
-    let report = kind.command().filter(|command| command.is_report());
+    let report = kind.command().filter(Command::is_report);
     let meaning = match (&report, kind) {
         (Some(command), _) => Meaning::of_report(&command.name(), name),
         (None, Kind::Object(_) | Kind::File(Some(_))) => Meaning::of_resource(name),
