@@ -136,6 +136,13 @@ fn every_guarantee_of_the_catalogue_is_promised_by_a_feature() {
     assert!(stray.is_empty(), "not in the catalogue: {stray:?}");
 }
 
+/// A definition is replaced by its steps, so only the line in the file has its words.
+fn has_step(file: &Path, steps: &[Step], words: &str) -> bool {
+    let text = fs::read_to_string(file).expect("a feature");
+    let lines: Vec<&str> = text.lines().collect();
+    steps.iter().any(|step| step.value.contains(words) || lines[step.position.line - 1].contains(words))
+}
+
 #[test]
 fn every_promised_guarantee_has_a_mutant_and_every_mutant_a_scenario_that_can_kill_it() {
     let promised = guarantees();
@@ -145,9 +152,8 @@ fn every_promised_guarantee_has_a_mutant_and_every_mutant_a_scenario_that_can_ki
     for mutant in mutants::all() {
         let guarantee =
             promised.get(mutant.guarantee).unwrap_or_else(|| panic!("{} breaks {}, which nobody promises", mutant.name, mutant.guarantee));
-        let step = |text: &str| text.contains(mutant.killer.step);
         assert!(
-            guarantee.scenarios.iter().any(|scenario| scenario.steps.iter().any(|candidate| step(&candidate.value))),
+            guarantee.scenarios.iter().any(|scenario| has_step(&scenario.place.file, &scenario.steps, mutant.killer.step)),
             "no step of {} reads {:?}, so that nothing can kill {}",
             mutant.guarantee,
             mutant.killer.step,
