@@ -83,6 +83,13 @@ fn a_stop_lasts_until_the_fault_is_healed() {
 }
 
 #[test]
+fn a_config_file_that_only_docker_would_keep_earns_no_tick() {
+    let compose = COMPOSE.replace("restart: always", "command: [sh, -c, 'touch /tmp/a.conf; exec redis-server /tmp/a.conf']");
+    let script = "docker compose exec redis sh -c 'echo nonsense >>/tmp/a.conf'\ndocker compose restart";
+    expect(&compose, &(commands(script) + KEPT), 3, "would lose changes to /tmp/a.conf");
+}
+
+#[test]
 fn a_file_that_only_docker_would_keep_is_no_violation() {
     let script = "docker compose exec redis touch /tmp/a\ndocker compose restart\ndocker compose exec redis cat /tmp/a";
     expect(COMPOSE, &(commands(script) + KEPT), 3, "a restart keeps only the volumes");

@@ -43,6 +43,7 @@ fn a_run_starts_what_the_dry_run_lists(#[case] key: &str, #[case] others: u32, #
 #[case::a_job("When the Job \"mail\" is run".into(), 2)]
 #[case::applied_by_a_procedure(commands("kubectl apply -f $REPOSITORY_ROOT/k8s/others.yaml"), 0)]
 #[case::selected_by_a_procedure(commands("kubectl delete pod -l app=web"), 0)]
+#[case::selected_from_a_set(commands("kubectl delete pod -l 'app in (web)'"), 0)]
 #[case::named_by_a_procedure(commands("kubectl logs job/mail"), 0)]
 fn a_step_that_needs_another_workload_has_no_verdict(#[case] step: String, #[case] of_dry_run: i32) {
     let repository = with_start("start: []", &step);

@@ -78,7 +78,9 @@ impl Call {
 
     /// Refuses a label selector that means only such workloads: the command would succeed and do nothing.
     fn may_select(&self, selector: &str) -> Result<(), Halt> {
-        let selected = self.scope.set.workloads().filter(|workload| has_labels(workload, selector));
+        let selector = selector::Selector::labels(selector)?;
+        let is_selected = |workload: &Workload<'_>| workload.object.json.pointer(workload.template).is_some_and(|pod| selector.takes(pod));
+        let selected = self.scope.set.workloads().filter(is_selected);
         let selected: Vec<Object> = selected.map(|workload| workload.object.clone()).collect();
         self.without_not_started(selected).map(drop)
     }
@@ -121,12 +123,6 @@ impl Call {
         }
         Ok(all)
     }
-}
-
-/// Whether the pods of a workload have each `KEY=VALUE` of a selector.
-fn has_labels(workload: &Workload<'_>, selector: &str) -> bool {
-    let labels = access::texts(&workload.object.json, &format!("{}/metadata/labels", workload.template));
-    selector.replace("==", "=").split(',').all(|term| labels.iter().any(|(key, value)| term == format!("{key}={value}")))
 }
 
 /// The verbs: name, what it does, and its own flags, written as those of every verb.

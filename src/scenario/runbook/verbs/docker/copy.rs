@@ -107,7 +107,7 @@ impl Transfer {
     }
 }
 
-fn mount_of<'c>(container: &'c Container, path: &Path) -> Option<&'c Value> {
+pub(super) fn mount_of<'c>(container: &'c Container, path: &Path) -> Option<&'c Value> {
     let mounts = list(&container.service.json, "/spec/template/spec/containers/0/volumeMounts").iter();
     mounts.filter(|mount| path.starts_with(text(mount, "/mountPath"))).max_by_key(|mount| text(mount, "/mountPath").len())
 }

@@ -3,6 +3,7 @@
 use super::{
     super::{Call, Halt, flags::Args},
     containers::{self, Container, Naming},
+    copy::mount_of,
 };
 use crate::{
     base::wait::{Look, Until},
@@ -11,7 +12,7 @@ use crate::{
     targets::{ContainerRef, TargetError, status::ContainerStatus},
 };
 use futures::future::try_join_all;
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 /// How long the status of a pod may take to show a stop or a start.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -43,9 +44,21 @@ fn references(containers: &[Container]) -> Vec<ContainerRef> {
 }
 
 async fn stop_one(call: &Call, container: &Container, args: &Args) -> Result<(), Halt> {
+    if let Some(file) = config_on_no_volume(call, container) {
+        return Err(Halt::Refused(format!("{} would lose changes to {file} here, which Docker keeps; put it on a volume", container.name)));
+    }
     call.target.suspend_restarts(&container.reference, true).await?;
     terminate(call, container, args).await?;
     await_status(call, container, "stop", |status| !status.is_running()).await
+}
+
+/// A file of settings that a restart would reset. A procedure that has spoilt it, as by `CONFIG REWRITE`, would then pass.
+fn config_on_no_volume(call: &Call, container: &Container) -> Option<String> {
+    let roles = Roles::of(&call.scope.set);
+    let config = &roles.servers().find(|server| server.id.workload == container.service.key())?.config;
+    let missing = config.missing.iter().map(|(file, _)| file);
+    let mut files = config.files.iter().chain(missing).map(String::as_str).chain(config.value("aclfile"));
+    files.find(|file| file.starts_with('/') && mount_of(container, Path::new(file)).is_none()).map(str::to_owned)
 }
 
 async fn start_one(call: &Call, container: &Container) -> Result<(), Halt> {
