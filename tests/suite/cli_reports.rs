@@ -105,7 +105,7 @@ fn every_page_is_well_formed() {
             let element = tag.split(' ').next().expect("a name");
             match element.strip_prefix('/') {
                 Some(closed) => assert_eq!(open.pop(), Some(closed), "{name}: </{closed}>"),
-                None if matches!(element, "!DOCTYPE" | "meta" | "input") => {}
+                None if matches!(element, "!DOCTYPE" | "meta" | "input" | "br") => {}
                 None => open.push(element),
             }
             assert!(tag.matches('"').count().is_multiple_of(2), "{name}: <{tag}>");

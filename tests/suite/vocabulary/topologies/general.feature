@@ -10,10 +10,12 @@ Feature: Each general step on each topology
       Given Redis runs
       And "SET one:a 7 EX 100" is sent to the master
       And "SET one:b 8 EX 100" is sent to Redis
+      And 0.1 second has passed
       When "INCR one:a" is sent to the master 3 times
       Then the first answer is 8
       And the last answer is 10
-      When "TTL $KEY" is sent to the master for each key that matches "one:*"
+      When 0.1 second has passed
+      And "TTL $KEY" is sent to the master for each key that matches "one:*"
       Then the number of answers is 2
       And each answer is between 1 second and 2 minutes
       And the duration of each answer is at most 30 seconds
