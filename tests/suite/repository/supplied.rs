@@ -68,6 +68,6 @@ fn a_key_that_an_external_secret_merges_is_no_fault() {
 fn gate_does_not_pass_a_narrower_policy_beside_a_cilium_policy() {
     let policy = DENY_ALL.replace("{}}", "{}, ingress: [{from: [{podSelector: {matchLabels: {app: web}}}]}]}");
     let repository = Repository::of(&[("k8s/shop.yaml", SHOP), ("k8s/policy.yaml", &policy), ("k8s/allow.yaml", CILIUM)]);
-    repository.shell("git add -A && git commit -qm base && sed -i s/web/api/ k8s/policy.yaml").passes();
-    repository.run("gate --base HEAD --event container-killed").is(4, &["CiliumNetworkPolicy"]);
+    repository.shell("git add -A && git commit -qm base && sed -i s/web/api/ k8s/policy.yaml && git commit -qam change").passes();
+    repository.run("gate --base HEAD~1 --event container-killed").is(4, &["CiliumNetworkPolicy"]);
 }
