@@ -93,7 +93,9 @@ fn join(joining: &Joining) -> StartError {
     let prepared = || -> io::Result<Plan> {
         let plan: Plan = serde_json::from_slice(&fs::read(&joining.plan)?)?;
         let mounts = File::open(format!("/proc/{}/ns/mnt", joining.pid))?;
+        // In this order: systemd mounts cgroup v2 with `nsdelegate`, which lets no process move in from outside its cgroup namespace.
         join_cgroup(&plan)?;
+        setns(File::open(format!("/proc/{}/ns/cgroup", joining.pid))?, CloneFlags::CLONE_NEWCGROUP)?;
         setns(mounts, CloneFlags::CLONE_NEWNS)?;
         Ok(plan)
     };

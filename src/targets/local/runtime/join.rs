@@ -89,7 +89,6 @@ impl Running {
             .namespaces
             .inside(move || {
                 fs::write(&to, serde_json::to_vec(&joining)?)?;
-                setns(File::open(format!("/proc/{pid}/ns/cgroup"))?, CloneFlags::CLONE_NEWCGROUP)?;
                 setns(File::open(format!("/proc/{pid}/ns/pid"))?, CloneFlags::CLONE_NEWPID)?;
                 // If the caller is gone, nothing waits for it any more.
                 Command::new("/proc/self/exe")
