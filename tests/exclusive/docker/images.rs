@@ -50,7 +50,7 @@ const VERIFY: [&str; 4] = ["verify", "pod.yaml", "--event", "container-killed"];
 #[case::no_label("", true)]
 #[case::own_label("LABEL team=shop", true)]
 #[case::built_from_a_stand_in("LABEL redis-conformance.io/stands-for=redis:7", true)]
-#[case::a_stand_in("LABEL redis-conformance.io/stands-for=127.0.0.1:1/shop/small:dev", false)]
+#[case::a_stand_in("LABEL redis-conformance.io/stands-for=127.0.0.1:1/shop/small:latest", false)]
 fn in_docker_each_build_of_an_image_is_taken_once(#[case] label: &str, #[case] is_taken: bool) {
     let (_alone, cache, source) = (alone(), tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let images = cache.path().join("redis-conformance/images");
