@@ -8,6 +8,7 @@ pub(crate) mod open_files;
 pub(crate) mod products;
 pub(crate) mod redact;
 pub(crate) mod remedy;
+pub(crate) mod root;
 pub(crate) mod time;
 pub(crate) mod trust;
 pub(crate) mod wait;

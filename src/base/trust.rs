@@ -1,5 +1,6 @@
 //! What a change that is not trusted may reach outside its repository: only what its base does.
 
+use crate::base::root::Root;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::{
@@ -48,9 +49,13 @@ pub(crate) struct Confinement {
     pub(crate) refusals: BTreeSet<String>,
 }
 
-/// What manifests and features may reach. Clones share what they record. It has no default: each reader must be given one.
+/// What manifests and features may reach, and where their paths begin. Clones share what they record.
+/// It has no default: each reader must be given one.
 #[derive(Clone, Debug)]
-pub(crate) struct Trust(Option<Arc<Mutex<Confinement>>>);
+pub(crate) struct Trust {
+    confinement: Option<Arc<Mutex<Confinement>>>,
+    root: Root,
+}
 
 impl Trust {
     /// What the caller of this process allows: everything, unless that is a `gate`. Only commands and released functions start from it.
@@ -60,21 +65,30 @@ impl Trust {
 
     /// A value that cannot be read admits nothing.
     fn of_variable(value: Option<OsString>) -> Self {
-        let Some(json) = value else { return Self(None) };
+        let Some(json) = value else { return Self { confinement: None, root: Root::default() } };
         let nothing = |_| Confinement { top: "/nonexistent".into(), ..Confinement::default() };
         Self::confined(serde_json::from_slice(json.as_encoded_bytes()).unwrap_or_else(nothing))
     }
 
     pub(crate) fn confined(confinement: Confinement) -> Self {
-        Self(Some(Arc::new(Mutex::new(confinement))))
+        Self { confinement: Some(Arc::new(Mutex::new(confinement))), root: Root::default() }
+    }
+
+    /// The same for paths that begin in this folder.
+    pub(crate) fn rooted_at(&self, folder: &Path) -> Self {
+        Self { root: Root::at(folder), ..self.clone() }
+    }
+
+    pub(crate) fn root(&self) -> &Root {
+        &self.root
     }
 
     fn with<T>(&self, read: impl FnOnce(&mut Confinement) -> T) -> Option<T> {
-        self.0.as_ref().map(|confinement| read(&mut confinement.lock().unwrap_or_else(PoisonError::into_inner)))
+        self.confinement.as_ref().map(|confinement| read(&mut confinement.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 
     pub(crate) fn is_confined(&self) -> bool {
-        self.0.is_some()
+        self.confinement.is_some()
     }
 
     /// Admits what the base has used so far.
@@ -84,12 +98,12 @@ impl Trust {
     }
 
     pub(crate) fn is_inside(&self, path: &Path) -> bool {
-        self.with(|confinement| confinement.top.clone()).is_none_or(|top| resolved(path).starts_with(top))
+        self.with(|confinement| confinement.top.clone()).is_none_or(|top| resolved(path, &self.root).starts_with(top))
     }
 
     /// Whether the path is in the repository, or the base uses it too.
     pub(crate) fn admits_path(&self, path: &Path) -> bool {
-        self.is_inside(path) || self.admits_reference(&resolved(path).display().to_string())
+        self.is_inside(path) || self.admits_reference(&resolved(path, &self.root).display().to_string())
     }
 
     /// Whether the base has the same reference.
@@ -137,7 +151,7 @@ impl Trust {
     /// Whether such a command names this file of the repository, or a link to it.
     pub(crate) fn is_named(&self, file: &Path) -> bool {
         self.with(|confinement| {
-            let whole = |path: &Path| resolved(&confinement.top.join(path));
+            let whole = |path: &Path| resolved(&confinement.top.join(path), &self.root);
             confinement.named.iter().any(|name| file.ends_with(name) || whole(name) == whole(file))
         })
         .unwrap_or(false)
@@ -183,8 +197,8 @@ impl Trust {
 }
 
 /// The absolute path, with links followed as far as it exists.
-fn resolved(path: &Path) -> PathBuf {
-    let mut whole = env::current_dir().unwrap_or_default();
+fn resolved(path: &Path, root: &Root) -> PathBuf {
+    let mut whole = root.folder().unwrap_or_default();
     for part in path.components() {
         match part {
             Component::ParentDir => drop(whole.pop()),
@@ -226,7 +240,7 @@ mod tests {
     use super::*;
 
     fn of_folder(top: &Path, is_base: bool) -> Trust {
-        Trust::confined(Confinement { top: resolved(top), is_base, ..Confinement::default() })
+        Trust::confined(Confinement { top: resolved(top, Root::CURRENT), is_base, ..Confinement::default() })
     }
 
     #[test]

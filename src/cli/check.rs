@@ -8,7 +8,7 @@ use super::{
     report_file::{ReportFile, among},
 };
 use crate::{
-    base::redact::Redactor,
+    base::{redact::Redactor, root::Root},
     config_file::Config,
     manifest::{
         Index, ManifestError, ManifestSet, Object, Untested,
@@ -150,8 +150,8 @@ impl Checker<'_> {
         let (config, mut listed, mut redactor) = (self.config, Listed::of(&deployment), Redactor::default());
         let Deployment { name: system, candidate, loaded, roles, same, .. } = deployment;
         let names = loaded.as_ref().map(|(set, _)| Names::of(set)).unwrap_or_default();
-        let is_overlay_for_development =
-            candidate.kind != Kind::Compose && same.iter().chain([&candidate]).map(Candidate::path).all(is_for_development);
+        let is_overlay_for_development = candidate.kind != Kind::Compose
+            && same.iter().chain([&candidate]).map(Candidate::path).all(|path| is_for_development(path, Root::CURRENT));
         let usage = |applications: &Applications, redis: &Redis| {
             let mut usage = config.usage(applications, redis);
             if is_overlay_for_development && usage.hides_findings && Development::Overlay.outweighs(usage.is_stated(), false) {
@@ -165,7 +165,7 @@ impl Checker<'_> {
                 let (applications, (mut findings, outlook)) = thread::scope(|scope| {
                     scope.spawn(|| {
                         redactor = Redactor::of(index.relevant(&roles).map(|object| &object.json));
-                        redactor.objects(&set.compose_inputs());
+                        redactor.objects(&set.compose_inputs(Root::CURRENT));
                         set.teach_names(&redactor);
                         releases.teach_secrets(&redactor);
                     });
@@ -214,7 +214,7 @@ impl Checker<'_> {
         let Some(path) = findings.iter().find_map(|finding| finding.place.clone()).map(|place| place.file) else { return };
         findings.iter_mut().for_each(|finding| finding.is_hint &= !self.config.all_findings);
         let redactor = Redactor::of(set.objects.iter().map(|object| &object.json));
-        redactor.objects(&set.compose_inputs());
+        redactor.objects(&set.compose_inputs(Root::CURRENT));
         set.teach_names(&redactor);
         applications.teach_secrets(&redactor);
         let origin = Origin { system: &path.display().to_string(), path: &path, of_compose: is_of_compose(set), names: Names::of(set) };

@@ -2,6 +2,7 @@
 
 use super::{Arguments, Command, Problem, images::images as images_of, target::check_docker_host, what::What};
 use crate::{
+    base::root::Root,
     config_file,
     config_file::Config,
     manifest,
@@ -104,7 +105,7 @@ fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf>
     all.extend(config.limits.keys().cloned());
     all.extend(config.registries.authorities.iter().cloned());
     all.extend(config.clients.iter().flat_map(config_file::login::ClientConfig::files).cloned());
-    if home::is_checkout() {
+    if home::is_checkout(Root::CURRENT) {
         all.extend(home::CHECKOUT.map(PathBuf::from));
     }
     all

@@ -40,7 +40,7 @@ mod what;
 mod without_pods;
 
 use crate::{
-    base::{build, open_files},
+    base::{build, open_files, root::Root},
     config_file::Config,
     report::{ColorWhen, Style},
     scenario::{
@@ -221,7 +221,8 @@ impl Arguments {
     }
 
     fn config(&self) -> Result<Config, Problem> {
-        let config = Config::find(self.config.as_deref()).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        let config =
+            Config::find(self.config.as_deref(), Root::CURRENT).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
         Ok(Config { built_ins: BUILT_INS, ..config })
     }
 }

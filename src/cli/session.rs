@@ -9,7 +9,7 @@ use super::{
     what::What,
 };
 use crate::{
-    base::{host::pods::POLLED_LIMITS, time::rfc3339},
+    base::{host::pods::POLLED_LIMITS, root::Root, time::rfc3339},
     config_file::Config,
     manifest::LoadOptions,
     report::{
@@ -100,7 +100,7 @@ impl Session {
         let cancel = cancelled_by_signals(&runtime, &events)?;
         let runner = Runner { provider, jobs: what.jobs(), store, keeping, events, cancel: cancel.clone(), calm: Duration::ZERO };
         let options = what.selection().load_options(config);
-        options.charts.teach_secrets(runner.store.redactor());
+        options.charts.teach_secrets(runner.store.redactor(), Root::CURRENT);
         let mut session = Self {
             id,
             clock,

@@ -2,6 +2,7 @@
 
 use super::{Arguments, Problem, output::print};
 use crate::{
+    base::root::Root,
     plan::spec::{Document, definitions},
     report::{Paint, Style},
     scenario::steps::{
@@ -95,7 +96,7 @@ fn own(arguments: &Arguments) -> Vec<Listed> {
     };
     let mut all = Vec::new();
     for (name, system) in &config.systems.own {
-        match Document::read_all(&system.features).and_then(|documents| definitions::of(&documents)) {
+        match Document::read_all(&system.features).and_then(|documents| definitions::of(&documents, Root::CURRENT)) {
             Ok(found) => all.extend(found.into_iter().map(|definition| Listed {
                 place: format!("{}:{}", definition.place.file.display(), definition.place.line),
                 keywords: vec!["Given", "When", "Then"],

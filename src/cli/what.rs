@@ -2,7 +2,7 @@
 
 use super::{charts::ChartFlags, output::print_error, target::Place};
 use crate::{
-    base::trust::Trust,
+    base::{root::Root, trust::Trust},
     config_file::Config,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
     plan::built_in::{BuiltIn, GenericMutants},
@@ -101,7 +101,7 @@ impl What {
             return self.clone();
         }
         let systems = BUILT_INS.names().map(ToOwned::to_owned);
-        let generic = BUILT_INS.systems().filter(|system| system.generic_mutants != GenericMutants::None && is_checkout());
+        let generic = BUILT_INS.systems().filter(|system| system.generic_mutants != GenericMutants::None && is_checkout(Root::CURRENT));
         let generic = generic.map(BuiltIn::generic_manifests);
         Self { names: systems.chain(generic).collect(), ..self.clone() }
     }

@@ -1,6 +1,7 @@
 //! Released functions that know the built-in systems without being given them.
 
 use crate::{
+    base::root::Root,
     config_file::Config,
     plan::{
         mutants::Mutant,
@@ -40,7 +41,7 @@ impl System {
     /// # Errors
     /// [`SystemError`] when there is no such system or path, or its features cannot be read.
     pub fn find(name: &str, home: &Path, manifests: Option<&Path>) -> Result<Self, SystemError> {
-        Self::among(BUILT_INS, name, home, manifests)
+        Self::among(BUILT_INS, name, home, manifests, Root::CURRENT)
     }
 }
 

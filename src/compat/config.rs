@@ -1,5 +1,6 @@
 //! The released shape of the config file. Keys that came later are read and left out.
 
+use crate::base::root::Root;
 pub use crate::config_file::*;
 use bytesize::ByteSize;
 use serde::Deserialize;
@@ -43,7 +44,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] when it cannot be read, has an unknown key, or names what is not there.
     pub fn find(named: Option<&Path>) -> Result<Self, ConfigError> {
-        Engine::find(named).map(Self::from)
+        Engine::find(named, Root::CURRENT).map(Self::from)
     }
 
     /// Reads a file; its paths are relative to it.

@@ -1,6 +1,7 @@
 //! The `clients` section of the config file: logins that the manifests do not hold.
 
 use super::{ConfigError, existing};
+use crate::base::root::Root;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ pub struct ClientConfig {
 
 impl ClientConfig {
     /// Checks the entry and resolves its paths against the folder of the config file.
-    pub(super) fn resolve(&mut self, folder: &Path, file: &Path) -> Result<(), ConfigError> {
+    pub(super) fn resolve(&mut self, folder: &Path, file: &Path, root: &Root) -> Result<(), ConfigError> {
         let invalid = |problem: &str| Err(ConfigError::Invalid { place: file.display().to_string(), problem: problem.into() });
         if self.password_env.is_some() && self.password_file.is_some() {
             return invalid("an entry of `clients` takes `password-env` or `password-file`, not both");
@@ -38,7 +39,7 @@ impl ClientConfig {
         let Self { password_file, ca_file, cert_file, key_file, .. } = self;
         for (key, path) in [("password-file", password_file), ("ca-file", ca_file), ("cert-file", cert_file), ("key-file", key_file)] {
             if let Some(path) = path {
-                *path = existing(folder, path, file, format!("clients.{key}"))?;
+                *path = existing(folder, path, file, format!("clients.{key}"), root)?;
             }
         }
         Ok(())

@@ -8,10 +8,10 @@ mod systems;
 
 pub use crate::manifest::applications::Use;
 use crate::{
+    base::root::{Root, Under as _},
     manifest::{
         ObjectKey,
         applications::{Applications, Usage},
-        guard::real,
         roles::Redis,
     },
     plan::built_in::BuiltIns,
@@ -90,6 +90,9 @@ pub(crate) struct Config {
     /// Where the file is.
     #[serde(skip)]
     pub(crate) folder: PathBuf,
+    /// Where `folder` and the other paths begin.
+    #[serde(skip)]
+    pub(crate) root_of_paths: Root,
 }
 
 /// A finding that the user has dealt with.
@@ -263,55 +266,54 @@ impl Config {
 
     /// The shortest `operator-failover` of the entries at or above one of these paths.
     pub(crate) fn operator_failover(&self, paths: &[&Path]) -> Option<Duration> {
-        let is_below =
-            |path: &Path, top: &Path| matches!((path.canonicalize(), top.canonicalize()), (Ok(path), Ok(top)) if path.starts_with(&top));
+        let is_below = |path: &Path, top: &Path| matches!((path.under(&self.root_of_paths).canonicalize(), top.under(&self.root_of_paths).canonicalize()), (Ok(path), Ok(top)) if path.starts_with(&top));
         let timeouts = self.limits.iter().filter_map(|(top, limits)| Some((top, limits.operator_failover?)));
         timeouts.filter(|(top, _)| paths.iter().any(|path| is_below(path, top))).map(|(_, timeout)| timeout).min()
     }
 
     /// The top of the Git repository that the file is in, or else its folder, as an absolute path.
     pub(crate) fn root(&self) -> PathBuf {
-        let folder = real(&self.folder);
+        let folder = self.root_of_paths.real(&self.folder);
         folder.ancestors().find(|above| above.join(".git").exists()).unwrap_or(&folder).to_owned()
     }
 
     /// The file that was named, or else the one in the current folder, or else an empty configuration.
-    pub(crate) fn find(named: Option<&Path>) -> Result<Self, ConfigError> {
-        Self::find_before(named, None)
+    pub(crate) fn find(named: Option<&Path>, root: &Root) -> Result<Self, ConfigError> {
+        Self::find_before(named, None, root)
     }
 
     /// The same before a feature is written, which the file may name already.
-    pub(crate) fn find_before(named: Option<&Path>, feature: Option<&Path>) -> Result<Self, ConfigError> {
-        let path = named.or_else(|| Some(Path::new(FILE)).filter(|path| path.exists()));
-        path.map_or_else(|| Ok(Self::default()), |path| Self::read_before(path, feature))
+    pub(crate) fn find_before(named: Option<&Path>, feature: Option<&Path>, root: &Root) -> Result<Self, ConfigError> {
+        let path = named.or_else(|| Some(Path::new(FILE)).filter(|path| path.under(root).exists()));
+        path.map_or_else(|| Ok(Self { root_of_paths: root.clone(), ..Self::default() }), |path| Self::read_before(path, feature, root))
     }
 
     /// Reads a file; its paths are relative to it.
     pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
-        Self::read_before(path, None)
+        Self::read_before(path, None, Root::CURRENT)
     }
 
-    fn read_before(path: &Path, feature: Option<&Path>) -> Result<Self, ConfigError> {
-        let mut config = parse(&text_of(path)?, path)?;
+    fn read_before(path: &Path, feature: Option<&Path>, root: &Root) -> Result<Self, ConfigError> {
+        let mut config = parse(&text_of(path, root)?, path)?;
         let folder = path.parent().unwrap_or(Path::new(""));
         for (image, program) in &mut config.images {
             // A bare name is looked up in PATH when it is started.
             if program.components().count() > 1 {
-                *program = existing(folder, program, path, format!("images.{image}"))?;
+                *program = existing(folder, program, path, format!("images.{image}"), root)?;
             }
         }
         for client in &mut config.clients {
-            client.resolve(folder, path)?;
+            client.resolve(folder, path, root)?;
         }
         for authority in &mut config.registries.authorities {
-            *authority = existing(folder, authority, path, "registries.authorities".into())?;
+            *authority = existing(folder, authority, path, "registries.authorities".into(), root)?;
         }
         config.registries.registries().check().map_err(|cause| ConfigError::Registries { file: path.to_path_buf(), cause })?;
-        config.systems.resolve(folder, path, feature)?;
+        config.systems.resolve(folder, path, feature, root)?;
         for (manifests, limits) in std::mem::take(&mut config.limits) {
-            config.limits.insert(existing(folder, &manifests, path, "limits".into())?, limits);
+            config.limits.insert(existing(folder, &manifests, path, "limits".into(), root)?, limits);
         }
-        Ok(Self { folder: folder.to_owned(), ..config })
+        Ok(Self { folder: folder.to_owned(), root_of_paths: root.clone(), ..config })
     }
 }
 
@@ -322,13 +324,13 @@ fn names_redis(name: &str, key: &ObjectKey) -> bool {
         .any(|name| login::names_workload(name, &key.kind, &key.namespace, &key.name))
 }
 
-fn text_of(path: &Path) -> Result<String, ConfigError> {
+fn text_of(path: &Path, root: &Root) -> Result<String, ConfigError> {
     let unreadable = |cause| ConfigError::Unreadable { path: path.to_path_buf(), cause };
-    let length = fs::metadata(path).map_err(unreadable)?.len();
+    let length = fs::metadata(path.under(root)).map_err(unreadable)?.len();
     if length > MOST {
         return Err(unreadable(io::Error::other(format!("it has {length} bytes; at most {MOST} are read"))));
     }
-    fs::read_to_string(path).map_err(unreadable)
+    fs::read_to_string(path.under(root)).map_err(unreadable)
 }
 
 fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
@@ -349,9 +351,9 @@ fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
     })
 }
 
-fn existing(folder: &Path, path: &Path, file: &Path, key: String) -> Result<PathBuf, ConfigError> {
+fn existing(folder: &Path, path: &Path, file: &Path, key: String, root: &Root) -> Result<PathBuf, ConfigError> {
     let path = folder.join(path);
-    if path.exists() { Ok(path) } else { Err(ConfigError::Missing { file: file.to_path_buf(), key, path }) }
+    if path.under(root).exists() { Ok(path) } else { Err(ConfigError::Missing { file: file.to_path_buf(), key, path }) }
 }
 
 #[cfg(test)]

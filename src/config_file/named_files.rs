@@ -8,7 +8,8 @@ impl Config {
     /// They may not exist. Only a system of the config file has any, and a run reports its broken features.
     pub(crate) fn named_files(&self, system: &str) -> Vec<PathBuf> {
         let Some(system) = self.systems.own.get(system) else { return Vec::new() };
-        let (documents, root) = (Document::read_all(&system.features).unwrap_or_default(), self.root());
+        let (documents, _) = Document::read_all_with_remarks(&system.features, &self.root_of_paths).unwrap_or_default();
+        let root = self.root();
         let scenarios = documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios);
         let steps = scenarios.flat_map(|scenario| &scenario.steps);
         let commands = steps.clone().filter_map(|step| Property::RunsLocalCommand.first_argument(step));

@@ -1,7 +1,10 @@
 //! The key `systems` of the config file. An entry with only `documents` is for a built-in system.
 
 use super::{ConfigError, SystemPaths, existing};
-use crate::manifest::{compose::is_compose_file, is_chart_reference, normal};
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{compose::is_compose_file, is_chart_reference, normal},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
 use std::{
@@ -173,17 +176,17 @@ impl Systems {
     }
 
     /// Checks the entries and resolves their paths against the folder of the config file. The `unwritten` feature need not exist.
-    pub(super) fn resolve(&mut self, folder: &Path, file: &Path, unwritten: Option<&Path>) -> Result<(), ConfigError> {
+    pub(super) fn resolve(&mut self, folder: &Path, file: &Path, unwritten: Option<&Path>, root: &Root) -> Result<(), ConfigError> {
         // The three maps have the same keys.
         for (((name, paths), source), variants) in self.own.iter_mut().zip(self.sources.values_mut()).zip(self.variants.values_mut()) {
             paths.features = match unwritten.filter(|feature| normal(&folder.join(&paths.features)) == normal(feature)) {
                 Some(feature) => feature.to_owned(),
-                None => existing(folder, &paths.features, file, format!("systems.{name}.features"))?,
+                None => existing(folder, &paths.features, file, format!("systems.{name}.features"), root)?,
             };
-            source.resolve(folder, file, &format!("systems.{name}"))?;
+            source.resolve(folder, file, &format!("systems.{name}"), root)?;
             paths.manifests = source.manifests.last().cloned().unwrap_or_default();
             for (variant, source) in variants {
-                source.resolve(folder, file, &format!("systems.{name}.variants.{variant}"))?;
+                source.resolve(folder, file, &format!("systems.{name}.variants.{variant}"), root)?;
             }
         }
         for document in self.documents.values_mut().flatten() {
@@ -199,16 +202,17 @@ impl Source {
         *self == Self { manifests: self.manifests.iter().take(1).cloned().collect(), ..Self::default() }
     }
 
-    fn resolve(&mut self, folder: &Path, file: &Path, key: &str) -> Result<(), ConfigError> {
+    fn resolve(&mut self, folder: &Path, file: &Path, key: &str, root: &Root) -> Result<(), ConfigError> {
         let has_version = self.version.is_some();
-        let is_remote = |path: &Path| !folder.join(path).exists() && is_chart_reference(&path.to_string_lossy(), has_version);
+        let is_remote =
+            |path: &Path| !folder.join(path).under(root).exists() && is_chart_reference(&path.to_string_lossy(), has_version, root);
         for (name, paths) in [("manifests", &mut self.manifests), ("with", &mut self.with), ("values", &mut self.values)] {
             for path in paths.iter_mut().filter(|path| name != "manifests" || !is_remote(path)) {
-                *path = existing(folder, path, file, format!("{key}.{name}"))?;
+                *path = existing(folder, path, file, format!("{key}.{name}"), root)?;
             }
         }
         let wrong = |problem: String| Err(ConfigError::Invalid { place: file.display().to_string(), problem });
-        if let Some(problem) = not_one_project(&self.manifests, "`with`") {
+        if let Some(problem) = not_one_project(&self.manifests, "`with`", root) {
             return wrong(format!("{key}.manifests: {problem}"));
         }
         // The entry is not quoted: it may be a password.
@@ -220,8 +224,8 @@ impl Source {
 }
 
 /// Why these paths cannot be the manifests of one system. `with` is the key or the flag for further manifests.
-pub(crate) fn not_one_project(paths: &[PathBuf], with: &str) -> Option<String> {
-    let other = paths.iter().find(|path| paths.len() > 1 && !is_compose_file(path))?;
+pub(crate) fn not_one_project(paths: &[PathBuf], with: &str, root: &Root) -> Option<String> {
+    let other = paths.iter().find(|path| paths.len() > 1 && !is_compose_file(path, root))?;
     Some(format!("only Compose files can be merged, and {} is none; name one path, and the others under {with}", other.display()))
 }
 

@@ -40,7 +40,7 @@ pub(crate) use redis::{
 pub(crate) use render::{
     build_repair::BuildRepair,
     compose, inputs,
-    kustomization::neighbourhood,
+    kustomization::{home_under, neighbourhood},
     options::LoadOptions,
     release::{
         Change, ChartOptions, GivenSecrets, InForce, Listed, Owned, Owner, POLICIES, Proven, Releases, Removal, SECOND_DOCUMENT, Searches,

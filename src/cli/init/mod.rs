@@ -15,7 +15,7 @@ use super::{
     output::print,
 };
 use crate::{
-    base::{redact::Redactor, trust::Trust},
+    base::{redact::Redactor, root::Root, trust::Trust},
     config_file::{Config, FILE},
     manifest::{
         Index, LoadOptions, ManifestSet, ObjectKey, Roles,
@@ -98,7 +98,7 @@ impl Init {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let (system, feature_file) = self.names();
         let (system, feature_file) = (system.as_str(), feature_file.as_str());
-        let config = Config::find_before(arguments.config.as_deref(), Some(Path::new(feature_file)));
+        let config = Config::find_before(arguments.config.as_deref(), Some(Path::new(feature_file)), Root::CURRENT);
         let (config, documents) = (config.map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?, self.documents()?);
         if let Some(missing) = self.values.iter().find(|path| !path.exists()) {
             return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));

@@ -2,6 +2,7 @@
 
 use super::steps::{Scenario, Steps};
 use crate::{
+    base::root::Root,
     cli::{
         Problem,
         progress::{interrupt, on_thread},
@@ -91,7 +92,7 @@ fn case(session: &Session, first_step: &str, has_own_cluster: bool) -> Result<Ca
     session.redactor().learn_from_output(first_step.as_bytes());
     let mut written = parse_steps(first_step).map_err(|_| Problem::usage(format!("the first step is no step; {STEP_FORM}")))?;
     written.extend(parse_steps(&format!("Given {SERVES}")).map_err(Problem::usage)?);
-    let own = definitions::of(&subject.system.documents).map_err(Problem::usage)?;
+    let own = definitions::of(&subject.system.documents, Root::CURRENT).map_err(Problem::usage)?;
     let steps = expand(&written, &place.file, &own).map_err(|error| Problem::usage(session.redactor().text(&error.to_string())))?;
     // Any other scenario would run again without an exporter that crashes.
     let tags = [DEPLOYS].into_iter().chain(has_own_cluster.then_some(DISRUPTIVE)).map(str::to_owned).collect();

@@ -16,6 +16,7 @@ use super::{
     what::What,
 };
 use crate::{
+    base::root::Root,
     config_file::Config,
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
@@ -196,7 +197,7 @@ impl Verify {
             Some(old) if !old.exists() && !what.selection().is_chart(&old.to_string_lossy()) => {
                 return Err(Problem::usage(format!("--from: {} does not exist", old.display())));
             }
-            Some(_) if names.len() > 1 && !names.iter().all(|name| compose::is_compose_file(name.as_ref())) => {
+            Some(_) if names.len() > 1 && !names.iter().all(|name| compose::is_compose_file(name.as_ref(), Root::CURRENT)) => {
                 return Err(Problem::usage("--from needs exactly one path to upgrade to"));
             }
             None if Event::ALL.iter().any(|event| {

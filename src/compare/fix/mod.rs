@@ -7,7 +7,6 @@ mod tree;
 mod trial;
 
 use crate::{
-    compare::current_folder,
     config_file,
     manifest::{
         LoadOptions,
@@ -65,9 +64,7 @@ pub(crate) async fn run(request: &Request<'_>, cancel: &CancellationToken) -> Re
         loading: loading.clone(),
     };
     let targets = deployments.iter().map(|deployment| Target::of(deployment, request, &loading)).collect();
-    let found = Box::pin(search.run(&original, targets, cancel)).await;
-    current_folder::enter(&here)?;
-    let (tree, mut fixed) = found?;
+    let (tree, mut fixed) = Box::pin(search.run(&original, targets, cancel)).await?;
     if request.write && !cancel.is_cancelled() {
         fixed.written = original.write(&tree)?.iter().map(|path| relative(&here, path)).collect();
     }

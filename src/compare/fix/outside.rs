@@ -2,7 +2,6 @@
 
 use super::tree::Tree;
 use crate::{
-    compare::current_folder,
     config_file::Config,
     manifest::{
         ChartOptions, Edit, LoadOptions, ManifestSet,
@@ -112,7 +111,7 @@ impl Outside {
     /// Loads it from a copy of its files, over which those of `tree` are written.
     async fn load(&self, candidate: &Candidate, its: &Tree, tree: &Tree) -> Result<Deployment, Problem> {
         its.copy_to(&self.scratch, &self.here)?;
-        current_folder::enter(&tree.copy_to(&self.scratch, &self.here)?)?;
-        Ok(candidate.load(&self.loading).await)
+        let folder = tree.copy_to(&self.scratch, &self.here)?;
+        Ok(candidate.load(&self.loading.rooted_at(&folder)).await)
     }
 }

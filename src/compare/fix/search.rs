@@ -7,8 +7,7 @@ use super::{
     trial::Trial,
 };
 use crate::{
-    base::redact::Redactor,
-    compare::current_folder,
+    base::{redact::Redactor, root::Root},
     manifest::{
         BuildRepair, Edit, LoadOptions, ManifestError, ManifestSet, Releases,
         compose::STAND_IN_PASSWORD,
@@ -113,9 +112,8 @@ impl Target {
         edits.iter().filter_map(Edit::file).any(|file| normal(file).ancestors().any(|above| self.sources.contains(above)))
     }
 
-    async fn load(&self, folder: &Path, options: &LoadOptions) -> Result<Result<(ManifestSet, Releases), ManifestError>, Problem> {
-        current_folder::enter(folder)?;
-        Ok(self.candidate.load(options).await.loaded)
+    async fn load(&self, folder: &Path, options: &LoadOptions) -> Result<(ManifestSet, Releases), ManifestError> {
+        self.candidate.load(&options.rooted_at(folder)).await.loaded
     }
 }
 
@@ -171,8 +169,10 @@ impl Search<'_> {
     async fn begin(&self, mut target: Target, progress: &mut Progress) -> Result<(), Problem> {
         (self.request.progress)(&format!("testing {}", target.candidate.name().trim_start_matches("./")));
         let mut unreadable = None;
-        while let Err(error) = target.load(&self.copy(&progress.tree, "old")?, &self.loading).await? {
-            let Some(BuildRepair { edits, risk, is_for_copy_only, change, .. }) = BuildRepair::of(&error) else { break };
+        loop {
+            let old = self.copy(&progress.tree, "old")?;
+            let Err(error) = target.load(&old, &self.loading).await else { break };
+            let Some(BuildRepair { edits, risk, is_for_copy_only, change, .. }) = BuildRepair::of(&error, &Root::at(&old)) else { break };
             if is_for_copy_only {
                 let reason = format!("{error}. {change} {}", risk.unwrap_or_default());
                 let trial = Trial::without_run(Exit::Violated, reason.clone());
@@ -254,12 +254,13 @@ impl Search<'_> {
 
     /// Whether the change of the failure's rule was applied.
     async fn try_change(&self, index: usize, mut failure: Reported, progress: &mut Progress) -> Result<bool, Problem> {
-        let Ok((set, releases)) = progress.targets[index].load(&self.copy(&progress.tree, "old")?, &self.loading).await? else {
+        let old = self.copy(&progress.tree, "old")?;
+        let Ok((set, releases)) = progress.targets[index].load(&old, &self.loading).await else {
             return Ok(false);
         };
         progress.redactor.objects(set.objects.iter().map(|object| &object.json));
         set.teach_names(&progress.redactor);
-        let edits = rules::repair(&set, &releases, &failure.finding).await.unwrap_or_default();
+        let edits = rules::repair(&set, &releases, &failure.finding, &Root::at(&old)).await.unwrap_or_default();
         let edited = match progress.tree.edited(&self.here, &edits) {
             Ok(tree) if tree.has(STAND_IN_PASSWORD) => Err("it takes a password that the files do not hold".into()),
             edited => edited,
@@ -307,7 +308,7 @@ impl Search<'_> {
         for reader in [index].into_iter().chain(others) {
             let target = &progress.targets[reader];
             let named = |reason: String| if reader == index { reason } else { format!("in {}, {reason}", target.candidate.name()) };
-            let guarded = match (&target.untested, target.load(&old, &self.loading).await?, target.load(&new, &self.loading).await?) {
+            let guarded = match (&target.untested, target.load(&old, &self.loading).await, target.load(&new, &self.loading).await) {
                 (Some(reason), ..) => Err(reason.clone()),
                 (_, Err(error), _) | (_, _, Err(error)) => Err(error.to_string()),
                 (_, Ok((before, _)), Ok((after, _))) => {
@@ -353,12 +354,12 @@ impl Search<'_> {
 
     /// The overlays that gave the Redis of another one before the fixes, and give another now.
     async fn no_longer_the_same(&self, progress: &mut Progress) -> Result<Vec<Target>, Problem> {
-        current_folder::enter(&self.copy(&progress.tree, "old")?)?;
+        let loading = self.loading.rooted_at(&self.copy(&progress.tree, "old")?);
         let mut open = Vec::new();
         for target in progress.targets.iter_mut().filter(|target| !target.same.is_empty()) {
-            let own = target.candidate.load(&self.loading).await;
+            let own = target.candidate.load(&loading).await;
             for candidate in std::mem::take(&mut target.same) {
-                if candidate.load(&self.loading).await.has_same_redis(&own) {
+                if candidate.load(&loading).await.has_same_redis(&own) {
                     target.same.push(candidate);
                 } else {
                     open.push(Target { candidate, same: Vec::new(), ..target.clone() });

@@ -6,10 +6,7 @@ use crate::{base::trust::REMEDY, scenario::problem::Problem, verdicts::change::C
 /// Reads the config files, unless the command line has decided.
 pub(super) fn choose(asked: &mut Request<'_>, versions: &[Version; 2], changes: &mut Changes) -> Result<(), Problem> {
     if asked.what.applications.is_none() {
-        let configured = |version: &Version| {
-            version.enter()?;
-            asked.config().map(|config| config.run_applications)
-        };
+        let configured = |version: &Version| asked.config(version.root()).map(|config| config.run_applications);
         let (old, new) = (configured(&versions[0])?, configured(&versions[1])?);
         if !asked.trust_change && new.is_some() && new != old {
             changes.undecided.push(format!("the change to `run-applications` in the config file was not used; {REMEDY}"));

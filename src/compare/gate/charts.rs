@@ -2,6 +2,7 @@
 
 use super::{diff::Diff, set::Set, side::Side, state::State};
 use crate::{
+    base::root::Under as _,
     manifest::{
         embedded, has_redis_below,
         inventory::Survey,
@@ -28,7 +29,6 @@ pub(super) async fn add_variants(
     sets: &mut Vec<Set>,
     read: &mut BTreeSet<PathBuf>,
 ) -> Result<(), Problem> {
-    sides[1].version.enter()?;
     let charts =
         sides[1].survey.candidates.iter().filter_map(|(name, candidate)| Some((name.clone(), candidate.bare_chart(&sides[1].listing)?)));
     let charts: Vec<(String, PathBuf)> = charts.filter(|(name, _)| sides[0].survey.candidates.contains_key(name)).collect();
@@ -73,7 +73,6 @@ async fn variant(sides: &mut [Side<'_>; 2], name: &str, values: &[String], file:
         let mut what = side.version.what(side.asked);
         what.charts.set.extend_from_slice(values);
         what.values.extend(file.map(Path::to_owned));
-        side.version.enter()?;
         let Ok(state) = state_with(side, name, &what).await else { return Ok(None) };
         let with = |state: State| State { switches: values.to_vec(), values: file.map(Path::to_owned), runs_alone: true, ..state };
         set.put(index, state.map(with));
@@ -98,10 +97,9 @@ async fn turn_redis_on(
 ) -> Result<(), Problem> {
     let (mut switches, mut is_off) = (Vec::new(), false);
     for side in sides.iter() {
-        side.version.enter()?;
         let conditions = conditions(side, name, chart);
         is_off |= !conditions.is_empty();
-        let defaults = yaml(&chart.join("values.yaml"));
+        let defaults = yaml(&chart.join("values.yaml").under(side.version.root()));
         let flipped = |key: &String| {
             let value = key.split('.').fold(&defaults, |value, part| &value[part]);
             Some(format!("{key}={}", !value.as_bool().or(value.is_null().then_some(false))?))
@@ -130,14 +128,16 @@ async fn turn_redis_on(
 
 /// For each template or subchart with a Redis that rendered nothing, the keys of the values in its condition.
 fn conditions(side: &Side<'_>, name: &str, chart: &Path) -> Vec<Vec<String>> {
+    let root = side.version.root();
     let objects = side.rendered.get(name).into_iter().flatten().flat_map(|rendered| &rendered.set.objects);
     let rendered: BTreeSet<&Path> = objects.map(|object| object.place.file.as_path()).collect();
     let files = side.inputs[name].files.iter().map(|file| relative(&side.version.folder, &side.version.top.join(file)));
     let silent = files.filter(|file| file.starts_with(chart.join("templates")) && is_manifest_name(file) && !rendered.contains(&**file));
-    let templates = silent.filter(|file| has_redis_below(file)).filter_map(|file| fs::read_to_string(file).ok());
-    let (about, defaults) = (yaml(&chart.join("Chart.yaml")), yaml(&chart.join("values.yaml")));
+    let templates = silent.filter(|file| has_redis_below(file, root)).filter_map(|file| fs::read_to_string(file.under(root)).ok());
+    let about = yaml(&chart.join("Chart.yaml").under(root));
+    let defaults = yaml(&chart.join("values.yaml").under(root));
     let subcharts = list(&about, "/dependencies").iter().filter(|dependency| {
-        mentions_redis(&dependency.to_string()) || has_redis_below(&chart.join("charts").join(text(dependency, "/name")))
+        mentions_redis(&dependency.to_string()) || has_redis_below(&chart.join("charts").join(text(dependency, "/name")), root)
     });
     let of_subcharts = subcharts.flat_map(|dependency| {
         let tags = list(dependency, "/tags").iter().map(|tag| format!("tags.{}", text(tag, "")));
@@ -147,7 +147,7 @@ fn conditions(side: &Side<'_>, name: &str, chart: &Path) -> Vec<Vec<String>> {
         defaults.as_object().into_iter().flatten().filter(|(key, _)| mentions_redis(key)).map(|(key, _)| format!("{key}.enabled"));
     let mut all: Vec<_> = templates.filter(|text| text.contains("containers:")).map(|text| first_condition(&text)).collect();
     // A helper may hide the condition, or it may stand within a template that has other objects.
-    let by_convention = by_convention.filter(|_| has_redis_below(&chart.join("templates")));
+    let by_convention = by_convention.filter(|_| has_redis_below(&chart.join("templates"), root));
     let is_false = |key: &String| *key.split('.').fold(&defaults, |value, part| &value[part]) == false;
     all.extend(of_subcharts.chain(by_convention).filter(is_false).map(|key| vec![key]));
     all
@@ -162,15 +162,14 @@ fn first_condition(template: &str) -> Vec<String> {
 
 /// The edited files that no release or template uses and that have the keys of a chart, each with that chart.
 fn values_files(side: &Side<'_>, diff: &Diff, read: &BTreeSet<PathBuf>) -> Result<Vec<(PathBuf, PathBuf)>, Problem> {
-    side.version.enter()?;
     let used = side.releases().flat_map(|(_, releases)| releases.used.iter().cloned());
     let used = used.chain(side.survey.candidates.values().map(|candidate| candidate.path().to_owned()));
     let used: BTreeSet<PathBuf> = used.filter_map(|path| side.version.in_repository(&path)).collect();
     let files = diff.edited.iter().filter(|file| is_manifest_name(file) && !used.contains(*file));
     let files = files.map(|file| (file, yaml(&side.version.top.join(file))));
     let files: Vec<_> = files.filter(|(_, values)| values.is_object() && values["apiVersion"].is_null()).collect();
-    let charts = if files.is_empty() { Vec::new() } else { Survey::charts().map_err(anyhow::Error::from)? };
-    let charts: Vec<_> = charts.into_iter().map(|chart| (yaml(&chart.join("values.yaml")), chart)).collect();
+    let charts = if files.is_empty() { Vec::new() } else { Survey::charts(side.version.root()).map_err(anyhow::Error::from)? };
+    let charts: Vec<_> = charts.into_iter().map(|chart| (yaml(&chart.join("values.yaml").under(side.version.root())), chart)).collect();
     let chart_of = |file: &PathBuf, values: &Value| {
         let path = relative(&side.version.folder, &side.version.top.join(file));
         let has_keys_of = |defaults: &Value| {

@@ -53,10 +53,9 @@ pub(super) fn objects_in(version: &Version, file: &Path) -> Vec<Object> {
 
 /// The files that the kustomizations and releases in these files lead to.
 fn reached(version: &Version, files: &BTreeSet<PathBuf>, options: &LoadOptions) -> Result<BTreeSet<PathBuf>, Problem> {
-    version.enter()?;
     let roots: Vec<PathBuf> =
         files.iter().filter(|file| is_manifest_name(file)).map(|file| relative(&version.folder, &version.top.join(file))).collect();
-    let inputs = InputGraph::within(&version.top, options.clone()).inputs(&roots);
+    let inputs = InputGraph::within(&version.top, options.rooted_at(&version.folder)).inputs(&roots);
     Ok(inputs.files.iter().filter_map(|file| version.in_repository(file)).collect())
 }
 

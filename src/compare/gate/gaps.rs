@@ -28,7 +28,7 @@ pub(super) struct Gap {
 }
 
 impl Gap {
-    /// The releases and resources of a deployment that cannot run on the target. The version must be entered.
+    /// The releases and resources of a deployment that cannot run on the target.
     pub(super) fn all_of(side: &mut Side<'_>, Rendered { subject, set }: &Rendered) -> Vec<Self> {
         let Some(releases) = subject.releases() else { return Vec::new() };
         let is_local = side.asked.what.is_local;

@@ -26,11 +26,7 @@ mod uses;
 mod version;
 
 use crate::{
-    compare::{current_folder, versions::Repository},
-    manifest::normal,
-    report::Compared,
-    scenario::problem::Problem,
-    targets::local::node::Scratch,
+    compare::versions::Repository, manifest::normal, report::Compared, scenario::problem::Problem, targets::local::node::Scratch,
     verdicts::change::Changes,
 };
 use anyhow::Context as _;
@@ -87,16 +83,14 @@ pub(crate) fn compare(
     let scratch = Scratch::create().context("there is no temporary folder")?;
     let folder = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
     let version =
-        |side, id| Version::write(&repository, id, side, &folder, &compared.folder, asked.what.trust.clone()).map_err(anyhow::Error::from);
+        |side, id| Version::write(&repository, id, side, &folder, &compared.folder, &asked.what.trust).map_err(anyhow::Error::from);
     let (before, after) = thread::scope(|scope| {
         let (base, head) = (scope.spawn(|| version(0, &ends.base)), version(1, &ends.head));
         (base.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), head)
     });
     let versions = [before?, after?];
-    let chosen = applications::choose(&mut asked, &versions, &mut compared.changes);
-    let tested = chosen.and_then(|()| test(&asked, runtime, cancel, versions, &changed, &mut compared.changes));
-    current_folder::enter(here)?;
-    tested
+    applications::choose(&mut asked, &versions, &mut compared.changes)?;
+    test(&asked, runtime, cancel, versions, &changed, &mut compared.changes)
 }
 
 /// The commits, and in the report their names as a reader knows them.
@@ -139,7 +133,7 @@ fn test(
     changed: &[PathBuf],
     changes: &mut Changes,
 ) -> Result<(), Problem> {
-    let configs = versions.each_ref().map(|version| version.enter().and_then(|()| asked.config()));
+    let configs = versions.each_ref().map(|version| asked.config(version.root()));
     let [old, new] = configs;
     let (old, new) = (old?, new?);
     if !asked.trust_change {

@@ -7,6 +7,7 @@ use super::{
     stock::Stock,
 };
 use crate::{
+    base::root::Under as _,
     manifest::{Listed, Object, ObjectKey, POLICIES, Roles, has_redis_below, is_built_in, mentions_redis},
     scenario::problem::Problem,
 };
@@ -58,7 +59,6 @@ fn listed(side: &Side<'_>) -> BTreeSet<(Option<String>, Listed)> {
 
 /// The name of each written release, with the declaration and the cluster of each release that applies it.
 fn nested(side: &mut Side<'_>) -> Result<BTreeSet<(String, ObjectKey, String)>, Problem> {
-    side.version.enter()?;
     let (written, mut all): (Vec<Listed>, _) = (side.graph.releases.iter().cloned().collect(), BTreeSet::new());
     for above in written.iter().filter(|release| release.is_folder) {
         let files = side.graph.of_release(above).files;
@@ -75,7 +75,6 @@ fn touched(sides: &mut [Side<'_>; 2], diff: &Diff) -> Result<Names, Problem> {
     let (old, new) = (nested(&mut sides[0])?, nested(&mut sides[1])?);
     names.extend(old.difference(&new).map(|(name, ..)| name.clone()));
     for (side, releases) in sides.iter_mut().zip(all) {
-        side.version.enter()?;
         for (_, release) in releases {
             let inputs = side.inputs_of(&release);
             names.extend((inputs.may_be_more || inputs.files.iter().any(|file| diff.changes(file))).then_some(release.name));
@@ -93,16 +92,18 @@ fn neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &Names) -> Resul
     let mut changed = changed_objects(sides, diff);
     changed.extend(deleted_holders(sides)?);
     for side in sides.iter_mut().filter(|_| !changed.is_empty()) {
-        side.version.enter()?;
         for (_, release) in listed(side) {
             let inputs = side.graph.of_release(&release);
-            let texts: BTreeMap<_, _> = inputs.texts_with_redis().collect();
-            let has_redis = release.suggests_redis || texts.keys().any(|file| has_redis_below(file));
+            let texts: BTreeMap<_, _> = inputs.texts_with_redis(side.version.root()).collect();
+            let has_redis = release.suggests_redis || texts.keys().any(|file| has_redis_below(file, side.version.root()));
             let names_it = |object: &Object| texts.values().chain([&release.written]).any(|text| text.contains(object.name()));
             // A kustomization that names no Redis may set its namespace.
             let may_be_in = |object: &Object| {
                 object.kind() == "Namespace"
-                    && inputs.files.iter().any(|file| std::fs::read_to_string(file).is_ok_and(|text| text.contains(object.name())))
+                    && inputs
+                        .files
+                        .iter()
+                        .any(|file| std::fs::read_to_string(file.under(side.version.root())).is_ok_and(|text| text.contains(object.name())))
             };
             let is_neighbour = |Changed { object, text, is_beside_redis }: &Changed| match (is_beside_redis, has_redis) {
                 (true, false) => !texts.is_empty() || mentions_redis(&release.written),
@@ -132,7 +133,6 @@ fn deleted_holders(sides: &mut [Side<'_>; 2]) -> Result<Vec<Changed>, Problem> {
     for name in &names {
         let mut stocks = Vec::new();
         for side in sides.iter_mut() {
-            side.version.enter()?;
             let rendered = side.rendered.get(name).and_then(|rendered| rendered.as_ref().ok().cloned());
             stocks.extend(rendered.map(|rendered| Stock::of(side, &rendered)));
         }

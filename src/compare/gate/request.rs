@@ -1,6 +1,7 @@
 //! What the user asked of `gate`.
 
 use crate::{
+    base::root::Root,
     config_file::Config,
     plan::built_in::BuiltIns,
     scenario::{
@@ -32,9 +33,9 @@ impl Request<'_> {
         self.what.names_given().iter().any(|name| name.trim_start_matches("./") == set)
     }
 
-    /// The config file of the version in the current folder.
-    pub(super) fn config(&self) -> Result<Config, Problem> {
-        let config = Config::find(self.config.as_deref()).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+    /// The config file of a version.
+    pub(super) fn config(&self, root: &Root) -> Result<Config, Problem> {
+        let config = Config::find(self.config.as_deref(), root).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
         Ok(Config { built_ins: self.built_ins, ..config })
     }
 }

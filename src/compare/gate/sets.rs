@@ -14,6 +14,7 @@ use super::{
     version::Version,
 };
 use crate::{
+    base::root::Under as _,
     manifest::{
         ChartOptions, LoadOptions, Place, Releases, compose,
         inventory::{Candidate, Kind, is_example},
@@ -87,7 +88,6 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
         set.sources.extend(side.inputs.get(name).into_iter().flat_map(|inputs| &inputs.files).cloned());
         let Some(Ok(rendered)) = side.rendered.get(name) else { continue };
         let rendered = rendered.clone();
-        side.version.enter()?;
         set.put(index, State::of(side, &rendered, side.survey.candidates.get(name)).await);
         set.gaps[index] = Gap::all_of(side, &rendered);
         side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
@@ -98,7 +98,6 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
         sides.iter().any(|side| !side.rendered.contains_key(name)) && sides.iter().all(|side| !side.config.systems.own.contains_key(name));
     let has_redis = set.states.iter().any(Option::is_some);
     for (index, side) in sides.iter_mut().enumerate() {
-        side.version.enter()?;
         if has_redis && is_out_of_sight(side, name) {
             let loaded = side.load(&side.version.what(side.asked), name, None).await;
             side.rendered.extend(loaded.err().map(|problem| (name.to_owned(), Err(problem))));
@@ -124,7 +123,9 @@ fn is_out_of_sight(side: &Side<'_>, name: &str) -> bool {
         let found = normal(other.path());
         found.starts_with(&own) || own.starts_with(&found) && other.kind == Kind::Manifests
     };
-    Path::new(name).exists() && !side.rendered.contains_key(name) && !side.survey.candidates.values().any(overlaps)
+    Path::new(name).under(side.version.root()).exists()
+        && !side.rendered.contains_key(name)
+        && !side.survey.candidates.values().any(overlaps)
 }
 
 /// An overlay that adds nothing for Redis is tested as the kustomization below it.

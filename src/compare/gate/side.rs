@@ -2,7 +2,7 @@
 
 use super::{diff::Diff, digest::digest, request::Request, version::Version};
 use crate::{
-    base::trust::Trust,
+    base::{root::Under as _, trust::Trust},
     config_file::{Config, paths_of_command},
     manifest::{
         Listed, LoadOptions, ManifestError, ManifestSet, Object, Releases,
@@ -44,16 +44,16 @@ pub(super) struct Rendered {
 impl<'a> Side<'a> {
     /// Takes the inventory of what the user named, or else of the repository.
     pub(super) fn of(version: &'a mut Version, asked: &'a Request<'a>) -> Result<Self, Problem> {
-        version.enter()?;
-        let (config, what, given) = (asked.config()?, version.what(asked), asked.what.names_given());
-        let listing = LoadOptions { trust: asked.what.trust.clone(), ..what.load_options(&config) };
+        let (config, what, given) = (asked.config(version.root())?, version.what(asked), asked.what.names_given());
+        let listing = LoadOptions { trust: asked.what.trust.rooted_at(&version.folder), ..what.load_options(&config) };
         let is_system = |name: &String| config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
         let paths: Vec<PathBuf> = given.iter().filter(|name| !is_system(name)).map(PathBuf::from).collect();
         let survey = survey(version, &paths, given.is_empty(), &listing).map_err(anyhow::Error::from)?;
         let has_candidate =
             |name: &Path| survey.candidates.values().flat_map(|found| &found.paths).any(|path| normal(path).starts_with(normal(name)));
-        let is_named =
-            |name: &&String| is_system(name) || !has_candidate(name.as_ref()) && (Path::new(name).exists() || what.is_chart(name));
+        let is_named = |name: &&String| {
+            is_system(name) || !has_candidate(name.as_ref()) && (Path::new(name).under(listing.root()).exists() || what.is_chart(name))
+        };
         let named: Vec<String> =
             given.iter().filter(is_named).chain(config.systems.own.keys().filter(|_| given.is_empty())).cloned().collect();
         let roots_of = |name: &String| {
@@ -80,7 +80,6 @@ impl<'a> Side<'a> {
         Ok(side)
     }
 
-    /// The version must be entered.
     pub(super) fn inputs_of(&mut self, release: &Listed) -> Inputs {
         let inputs = self.graph.of_release(release);
         self.with_shared(inputs)
@@ -143,7 +142,6 @@ impl<'a> Side<'a> {
     pub(super) async fn render(&mut self, candidates: &BTreeSet<String>, releases: &BTreeSet<String>) -> Result<(), Problem> {
         self.version.selected = releases.iter().cloned().collect();
         let what = self.version.what(self.asked);
-        self.version.enter()?;
         let mut all = BTreeMap::new();
         for found in self.survey.load(candidates, &what.load_options(&self.config)).await {
             all.insert(found.name.clone(), self.load(&what, &found.name, Some(found.loaded)).await);
@@ -155,7 +153,7 @@ impl<'a> Side<'a> {
         Ok(())
     }
 
-    /// Renders a system or a path, unless it is `loaded` already. The version must be entered.
+    /// Renders a system or a path, unless it is `loaded` already.
     pub(super) async fn load(
         &self,
         what: &Selection,
@@ -192,7 +190,8 @@ impl<'a> Side<'a> {
 }
 
 fn survey(version: &Version, paths: &[PathBuf], is_whole: bool, options: &LoadOptions) -> Result<Survey, ManifestError> {
-    let (mut survey, (here, absent)) = (Survey::default(), paths.iter().cloned().partition::<Vec<_>, _>(|path| path.exists()));
+    let (mut survey, (here, absent)) =
+        (Survey::default(), paths.iter().cloned().partition::<Vec<_>, _>(|path| path.under(options.root()).exists()));
     // A path that only the other version has may have another name in this one.
     if is_whole || absent.iter().any(|path| version.other.join(path).exists()) {
         let is_given = |path: &Path| here.iter().any(|given| normal(path).starts_with(normal(given)));
@@ -220,7 +219,9 @@ fn record_scripts(system: &System, trust: &Trust) {
     }
     trust.record_named(paths);
     if steps.any(|step| Property::RunsRunbook.is_of(step)) {
-        let runbooks = neighbourhood(&system.tree).into_iter().filter_map(|folder| Document::read(&folder.join("README.md")).ok());
+        let runbooks = neighbourhood(&system.tree, trust.root())
+            .into_iter()
+            .filter_map(|folder| Document::read(&folder.join("README.md").under(trust.root())).ok());
         scripts.extend(runbooks.flat_map(|runbook| runbook.blocks).filter(|block| block.id.is_some()).map(|block| block.text));
     }
     scripts.iter().for_each(|script| trust.record_script(script));

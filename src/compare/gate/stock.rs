@@ -1,7 +1,10 @@
 //! The objects that one version of a deployment puts into a cluster, each with the release that applies it.
 
 use super::side::{Rendered, Side};
-use crate::manifest::{Listed, ManifestSet, Object, ObjectKey, Owned, Owner, Releases, Removal, is_manifest_name};
+use crate::{
+    base::root::Under as _,
+    manifest::{Listed, ManifestSet, Object, ObjectKey, Owned, Owner, Releases, Removal, is_manifest_name},
+};
 use std::{
     collections::{BTreeSet, HashMap},
     fs,
@@ -23,7 +26,6 @@ pub(super) struct Stock {
 }
 
 impl Stock {
-    /// The version must be entered.
     pub(super) fn of(side: &mut Side<'_>, Rendered { subject, set }: &Rendered) -> Self {
         let releases = subject.releases();
         let owned = releases.map(|all| all.owned.clone()).unwrap_or_default();
@@ -38,7 +40,8 @@ impl Stock {
         }
         // A file that cannot be read is reported when its folder is rendered.
         let objects_in = |file: &PathBuf| {
-            let text = fs::read_to_string(file).ok().filter(|text| HOLDERS.iter().any(|kind| text.contains(kind)))?;
+            let text =
+                fs::read_to_string(file.under(side.version.root())).ok().filter(|text| HOLDERS.iter().any(|kind| text.contains(kind)))?;
             Some(ManifestSet::parse(&text, file).ok()?.objects)
         };
         let files = unread.iter().filter(|file| is_manifest_name(file) && side.version.trust.is_inside(file));

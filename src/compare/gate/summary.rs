@@ -35,14 +35,13 @@ const COMPOSE_FIELDS: [(&str, &str); 14] = [
 pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Result<Vec<String>, Problem> {
     let (redactor, sets) = (Redactor::default(), sets.iter().filter(|set| set.has_other_content()).collect::<Vec<_>>());
     for side in sides.iter().filter(|_| !sets.is_empty()) {
-        side.version.enter()?;
         side.releases().for_each(|(_, releases)| releases.teach_secrets(&redactor));
         let mut given = side.listing.charts.as_ref().clone();
         for state in sets.iter().flat_map(|set| &set.states[side.version.side]) {
-            state.running.teach_secrets(&redactor);
+            state.running.teach_secrets_under(&redactor, side.version.root());
             given.values.extend(state.values.clone());
         }
-        given.teach_secrets(&redactor);
+        given.teach_secrets(&redactor, side.version.root());
     }
     let mut first_with = BTreeMap::new();
     let of_set = |set: &&Set| {

@@ -20,7 +20,6 @@ use std::{
 pub(super) fn read_files(sides: &mut [Side<'_>; 2], sets: &[Set]) -> Result<BTreeSet<PathBuf>, Problem> {
     let mut read: BTreeSet<PathBuf> = sets.iter().flat_map(|set| &set.sources).cloned().collect();
     for side in sides {
-        side.version.enter()?;
         let releases: Vec<_> = side.releases().flat_map(|(_, releases)| &releases.declared).cloned().collect();
         read.extend(releases.iter().flat_map(|release| side.inputs_of(release).files));
     }

@@ -34,7 +34,8 @@ pub(super) fn confine(
             compose_variables: named.iter().cloned().collect(),
             variables: base.clients.iter().filter_map(|client| client.password_env.clone()).collect(),
             ..Confinement::default()
-        });
+        })
+        .rooted_at(&version.folder);
     }
     let name = asked.config.clone().unwrap_or_else(|| config_file::FILE.into());
     let files = versions.each_ref().map(|version| version.folder.join(&name));

@@ -2,11 +2,8 @@
 
 use super::request::Request;
 use crate::{
-    base::trust::Trust,
-    compare::{
-        current_folder,
-        versions::{LeftOut, Repository, VersionError},
-    },
+    base::{root::Root, trust::Trust},
+    compare::versions::{LeftOut, Repository, VersionError},
     manifest::{compose, normal},
     scenario::{problem::Problem, selection::Selection},
 };
@@ -45,7 +42,7 @@ impl Version {
         side: usize,
         scratch: &Path,
         below: &Path,
-        trust: Trust,
+        trust: &Trust,
     ) -> Result<Self, VersionError> {
         // Compose names a project after its folder, without these signs. So both copies give the name that the repository gives.
         let name = compose::project_name(&repository.top.file_name().unwrap_or_default().to_string_lossy());
@@ -57,6 +54,7 @@ impl Version {
         std::fs::create_dir_all(&folder)?;
         // Releases name paths from the top, which this marks.
         std::fs::create_dir_all(top.join(".git"))?;
+        let trust = trust.rooted_at(&folder);
         Ok(Self {
             top,
             top_of_base,
@@ -88,9 +86,9 @@ impl Version {
         path.strip_prefix(&self.program).or_else(|_| path.strip_prefix(&self.top)).unwrap_or(path)
     }
 
-    /// Enters the folder: manifests and the config file name each other by relative paths.
-    pub(super) fn enter(&self) -> Result<(), Problem> {
-        Ok(current_folder::enter(&self.folder)?)
+    /// Where the paths of its manifests and its config file begin.
+    pub(super) fn root(&self) -> &Root {
+        self.trust.root()
     }
 
     /// An error as a reader knows the files.

@@ -2,7 +2,7 @@
 
 use super::{Deployment, fingerprint};
 use crate::{
-    base::products::mentions_redis,
+    base::{products::mentions_redis, root::Root},
     manifest::{
         Index, LoadOptions, ManifestError, ManifestSet, Object, Releases, Roles,
         object::files,
@@ -64,16 +64,19 @@ pub(crate) struct Candidate {
     pub(super) role: Role,
     /// What is read of the path; `None` for all of it.
     pub(super) plan: Option<Plan>,
+    /// There are two paths, and Docker Compose adds the second by itself.
+    pub(super) has_default_override: bool,
 }
 
 impl Candidate {
     /// The path as one set.
     pub(crate) fn named(path: &Path, options: &LoadOptions) -> Self {
-        let kind = if compose::is_compose_file(path) {
+        let root = options.root();
+        let kind = if compose::is_compose_file(path, root) {
             Kind::Compose
-        } else if files::is_kustomization_file(path) || files::kustomization_in(path).is_some() {
+        } else if files::is_kustomization_file(path) || files::kustomization_in(path, root).is_some() {
             Kind::Kustomization
-        } else if is_chart(path) || path.ends_with("Chart.yaml") || Release::named(path, &options.charts).is_some() {
+        } else if is_chart(path, root) || path.ends_with("Chart.yaml") || Release::named(path, &options.charts, root).is_some() {
             Kind::Chart
         } else {
             Kind::Manifests
@@ -85,22 +88,26 @@ impl Candidate {
     pub(crate) fn of_paths(paths: &[PathBuf], options: &LoadOptions) -> Self {
         match paths {
             [path] => Self::named(path, options),
-            _ => Self::of_compose(paths.to_vec()),
+            _ => Self::of_compose(paths.to_vec(), options.root()),
         }
     }
 
     pub(super) fn of(kind: Kind, path: &Path) -> Self {
-        Self { kind, paths: vec![path.to_owned()], with: Vec::new(), role: Role::Own, plan: None }
+        Self { kind, paths: vec![path.to_owned()], with: Vec::new(), role: Role::Own, plan: None, has_default_override: false }
     }
 
-    pub(super) fn of_compose(paths: Vec<PathBuf>) -> Self {
-        Self { paths, ..Self::of(Kind::Compose, Path::new("")) }
+    pub(super) fn of_compose(paths: Vec<PathBuf>, root: &Root) -> Self {
+        let has_default_override = match paths.as_slice() {
+            [first, last] => compose::override_of(first, root).is_some_and(|file| files::normal(&file) == files::normal(last)),
+            _ => false,
+        };
+        Self { paths, has_default_override, ..Self::of(Kind::Compose, Path::new("")) }
     }
 
     /// The path that distinguishes it from others. Of Compose files that is the last one, unless Docker Compose adds that by itself.
     pub(crate) fn path(&self) -> &Path {
         match self.paths.as_slice() {
-            [first, last] if compose::override_of(first).is_some_and(|file| files::normal(&file) == files::normal(last)) => first,
+            [first, _] if self.has_default_override => first,
             paths => paths.last().map_or(Path::new(""), PathBuf::as_path),
         }
     }
@@ -134,13 +141,13 @@ impl Candidate {
         self.folder().components().count()
     }
 
-    pub(super) fn chart_of_values(&self) -> Option<PathBuf> {
-        chart_of_values(self.path()).filter(|_| self.kind == Kind::Chart).map(files::normal)
+    pub(super) fn chart_of_values(&self, root: &Root) -> Option<PathBuf> {
+        chart_of_values(self.path(), root).filter(|_| self.kind == Kind::Chart).map(files::normal)
     }
 
     /// The folders that a kustomization builds on.
-    pub(super) fn parts(&self) -> Vec<PathBuf> {
-        let kustomization = Kustomization::read(&self.folder()).ok().flatten().filter(|_| self.kind == Kind::Kustomization);
+    pub(super) fn parts(&self, root: &Root) -> Vec<PathBuf> {
+        let kustomization = Kustomization::read(&self.folder(), root).ok().flatten().filter(|_| self.kind == Kind::Kustomization);
         kustomization.map(|kustomization| kustomization.bases()).unwrap_or_default()
     }
 
@@ -163,20 +170,21 @@ impl Candidate {
 
     /// Whether its files say something about a Redis server, for one that cannot be loaded.
     pub(crate) fn may_have_redis(&self, options: &LoadOptions) -> bool {
-        let bases = Kustomization::read_all(&self.folder()).unwrap_or_default();
+        let root = options.root();
+        let bases = Kustomization::read_all(&self.folder(), root).unwrap_or_default();
         let is_remote_redis =
             |one: &Kustomization| one.remote_base().is_some() && mentions_redis(&one.object.json["resources"].to_string());
         matches!(self.kind, Kind::Manifests | Kind::Compose)
             || bases.iter().any(is_remote_redis)
-            || self.kind == Kind::Chart && has_redis_below(&self.chart_of_values().unwrap_or_else(|| self.folder()))
-            || self.sources(options).iter().any(|source| has_redis_below(source))
+            || self.kind == Kind::Chart && has_redis_below(&self.chart_of_values(root).unwrap_or_else(|| self.folder()), root)
+            || self.sources(options).iter().any(|source| has_redis_below(source, root))
     }
 
     pub(super) fn take_parsed(&self, parsed: &mut BTreeMap<PathBuf, ManifestSet>) -> BTreeMap<PathBuf, ManifestSet> {
         self.plan.iter().flat_map(|plan| &plan.files).filter_map(|file| parsed.remove_entry(file)).collect()
     }
 
-    /// Reads its files as they are now, from the current folder.
+    /// Reads its files as they are now.
     pub(crate) async fn load(&self, options: &LoadOptions) -> Deployment {
         self.clone().load_parsed(BTreeMap::new(), false, options).await
     }

@@ -15,6 +15,7 @@ mod walk;
 
 use self::{candidate::Role, scan::Scan};
 use super::{LoadOptions, ManifestError, ManifestSet, Releases, Roles, Untested, object::files, render::release::Folder};
+use crate::base::root::{Root, Under as _};
 pub(crate) use candidate::{Candidate, Kind};
 use futures::{FutureExt as _, StreamExt as _, stream};
 pub(crate) use plain::is_example;
@@ -68,16 +69,17 @@ impl Inventory {
 
     pub(crate) async fn load(paths: &[PathBuf], on_error: OnBuildError, options: &LoadOptions) -> Result<Self, ManifestError> {
         let mut inventory = Self::default();
-        for group in projects::merged(paths) {
+        for group in projects::merged(paths, options.root()) {
             inventory.add(&group, Scan::of_given(&group, options)?, on_error, options).await?;
         }
         Ok(inventory)
     }
 
     async fn add(&mut self, given: &[PathBuf], mut scan: Scan, on_error: OnBuildError, options: &LoadOptions) -> Result<(), ManifestError> {
+        let root = options.root();
         let name = given.last().map(|path| path.display().to_string()).unwrap_or_default();
         let (mut found, is_named) =
-            (settled(load_all(&mut scan, on_error, !options.charts.selects_releases(), options).await), scan.is_named);
+            (settled(load_all(&mut scan, on_error, !options.charts.selects_releases(), options).await, root), scan.is_named);
         let is_unrelated = |deployment: &mut Deployment| match &deployment.loaded {
             // What was not followed may have a Redis.
             Err(ManifestError::Reference { .. }) => false,
@@ -92,7 +94,7 @@ impl Inventory {
         let left_out = found.iter().filter_map(|one| one.loaded.as_ref().ok()).flat_map(|(_, releases)| &releases.left_out);
         let left_out: Vec<String> = left_out.map(|one| format!("{}: {}: {}", one.place, one.subject, one.reason)).collect();
         let with_redis = found.iter().filter(|one| one.concerns_redis());
-        let tested: BTreeSet<PathBuf> = with_redis.filter_map(|one| one.candidate.chart_of_values()).collect();
+        let tested: BTreeSet<PathBuf> = with_redis.filter_map(|one| one.candidate.chart_of_values(root)).collect();
         let charts = found.iter().filter(|one| !one.concerns_redis() && one.candidate.kind == Kind::Chart);
         let turned_off = charts.filter(|one| !tested.contains(&one.candidate.folder()) && one.candidate.may_have_redis(options));
         let turned_off: Vec<String> = turned_off
@@ -109,7 +111,7 @@ impl Inventory {
         }
         let charts = found.iter().filter(|one| one.candidate.kind == Kind::Chart && options.charts.values.is_empty());
         let charts: Vec<PathBuf> = charts.filter_map(|one| one.candidate.bare_chart(options)).collect();
-        scan.remarks.extend(unused_values::remark(&charts, &scan.values));
+        scan.remarks.extend(unused_values::remark(&charts, &scan.values, root));
         let is_sole = found.len() == 1;
         for deployment in found.iter_mut().filter(|_| !is_named) {
             deployment.call_untested_if(|error| !is_sole || is_of_this_machine(error));
@@ -149,7 +151,8 @@ async fn load_all(scan: &mut Scan, on_error: OnBuildError, takes_declared: bool,
             .map(|(parsed, candidate)| candidate.load_parsed(parsed, is_alone, options).then(move |one| one.repaired(on_error, options)));
         let loaded: Vec<Deployment> = loading.buffered(AT_ONCE).collect().await;
         // One broken part must not hide the others.
-        let parts: BTreeSet<PathBuf> = loaded.iter().filter(|one| one.loaded.is_err()).flat_map(|one| one.candidate.parts()).collect();
+        let parts: BTreeSet<PathBuf> =
+            loaded.iter().filter(|one| one.loaded.is_err()).flat_map(|one| one.candidate.parts(options.root())).collect();
         found.extend(loaded);
         let applied = applied(&found);
         open.retain(|candidate| !candidate.is_among(&applied));
@@ -186,8 +189,8 @@ fn without_applied(mut found: Vec<Deployment>) -> Vec<Deployment> {
     found
 }
 
-fn without_bare_charts(mut found: Vec<Deployment>) -> Vec<Deployment> {
-    let with_values = found.iter().filter_map(|one| one.candidate.chart_of_values());
+fn without_bare_charts(mut found: Vec<Deployment>, root: &Root) -> Vec<Deployment> {
+    let with_values = found.iter().filter_map(|one| one.candidate.chart_of_values(root));
     let with_values: BTreeSet<PathBuf> = with_values.collect();
     // A chart may need the values of its environments.
     let is_whole = |one: &Deployment| one.loaded.as_ref().is_ok_and(|(_, releases)| releases.stand_ins.is_empty());
@@ -196,11 +199,11 @@ fn without_bare_charts(mut found: Vec<Deployment>) -> Vec<Deployment> {
 }
 
 /// Drops a failure that another deployment answers or reports.
-fn settled(found: Vec<Deployment>) -> Vec<Deployment> {
+fn settled(found: Vec<Deployment>, root: &Root) -> Vec<Deployment> {
     let fails: BTreeMap<PathBuf, bool> = found.iter().map(|one| (one.candidate.folder(), one.loaded.is_err())).collect();
     // The folder alone says nothing about the patches and variables of its declaration.
     let is_answered = |folder: &Folder| fails.get(&folder.path).is_some_and(|fails| *fails || !folder.changes_objects());
-    let mut found = without_bare_charts(found);
+    let mut found = without_bare_charts(found, root);
     for (_, releases) in found.iter_mut().filter_map(|one| one.loaded.as_mut().ok()) {
         let is_read_alone = |untested: &Untested| releases.unread.iter().any(|(folder, of)| *of == untested.subject && is_answered(folder));
         releases.untested = releases.untested.iter().filter(|untested| !is_read_alone(untested)).cloned().collect();
@@ -275,9 +278,9 @@ pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
 }
 
 /// Whether a path is one deployment as it stands, so that nothing below it is searched.
-fn is_one_deployment(path: &Path) -> bool {
-    let is_top = path.join(".git").exists() || path.canonicalize().ok() == std::env::current_dir().ok();
-    !path.is_dir() || !is_top && (files::kustomization_in(path).is_some() || super::render::plan::is_chart(path))
+fn is_one_deployment(path: &Path, root: &Root) -> bool {
+    let is_top = path.join(".git").under(root).exists() || path.under(root).canonicalize().ok() == root.folder().ok();
+    !path.under(root).is_dir() || !is_top && (files::kustomization_in(path, root).is_some() || super::render::plan::is_chart(path, root))
 }
 
 #[cfg(test)]

@@ -1,19 +1,23 @@
 //! Finds the manifests of an operator in a tree.
 
 use super::walk::walk;
-use crate::manifest::{LoadOptions, ManifestError, ManifestSet, Object, object::files, redis::operator::CRD};
+use crate::{
+    base::root::Under as _,
+    manifest::{LoadOptions, ManifestError, ManifestSet, Object, object::files, redis::operator::CRD},
+};
 use std::{collections::BTreeSet, path::Path};
 
 /// The objects of the charts, kustomizations and folders below `top` that define the group or give rights to it.
 pub(crate) async fn around_group(top: &Path, group: &str, options: &LoadOptions) -> Result<Vec<Object>, ManifestError> {
-    if !top.is_dir() {
+    let root = options.root();
+    if !top.under(root).is_dir() {
         return Ok(Vec::new());
     }
-    let tree = walk(top, false)?.tree;
+    let tree = walk(top, false, root)?.tree;
     let mut paths = BTreeSet::new();
     for file in &tree.files {
         // A file that cannot be read is no part of an operator that can run.
-        let Some(text) = files::read_text(file).ok().filter(|text| text.contains(group)) else { continue };
+        let Some(text) = files::read_text(file, root).ok().filter(|text| text.contains(group)) else { continue };
         // `helm template` leaves out the folder `crds`.
         if file.iter().any(|folder| folder == "crds") && !file.iter().any(|folder| folder == "templates") {
             paths.insert(file.as_path());

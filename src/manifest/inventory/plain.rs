@@ -2,7 +2,7 @@
 
 use super::{Candidate, Kind, rendered::Rendered};
 use crate::{
-    base::products::mentions_redis,
+    base::{products::mentions_redis, root::Under as _},
     manifest::{
         Index, LoadOptions, ManifestError, ManifestSet, Object, ObjectKey, Roles, Workload,
         object::files,
@@ -72,7 +72,7 @@ impl File {
                 (text, error)
             }
             Err(error @ ManifestError::NotText { .. }) => {
-                (String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned(), Some(error))
+                (String::from_utf8_lossy(&fs::read(path.under(options.root())).unwrap_or_default()).into_owned(), Some(error))
             }
             Err(error) => (String::new(), Some(error)),
         };

@@ -2,7 +2,10 @@
 
 use super::{Candidate, Kind, candidate::Role};
 use crate::{
-    base::trust::Trust,
+    base::{
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         ChartOptions,
         object::{files, files::Tree},
@@ -42,7 +45,8 @@ impl<'t> Rendered<'t> {
     pub(super) fn of(top: &Path, tree: &'t Tree, trust: &Trust) -> Self {
         let (mut referred, mut included, mut components) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let mut inflated = BTreeSet::new();
-        for kustomization in files::on_all_cores(&tree.kustomizations, |folder| Kustomization::read(folder).ok().flatten()).iter().flatten()
+        for kustomization in
+            files::on_all_cores(&tree.kustomizations, |folder| Kustomization::read(folder, trust.root()).ok().flatten()).iter().flatten()
         {
             let folder = files::normal(&kustomization.folder);
             referred.extend(kustomization.references());
@@ -50,7 +54,7 @@ impl<'t> Rendered<'t> {
             included.extend(kustomization.bases().into_iter().filter(|base| base.starts_with(&folder) && !base.starts_with("..")));
             components.extend((kustomization.object.kind() == "Component").then_some(folder));
         }
-        let charts = || tree.charts.iter().filter(|chart| is_chart(chart));
+        let charts = || tree.charts.iter().filter(|chart| is_chart(chart, trust.root()));
         let all_charts: BTreeSet<PathBuf> = charts().map(|chart| files::normal(chart)).collect();
         let taken = all_charts.iter().chain(&referred).cloned().chain(tree.kustomizations.iter().map(|folder| files::normal(folder)));
         let shared = taken.filter(|path| path.starts_with(files::normal(top))).flat_map(|path| ancestors(&path)).collect();
@@ -84,7 +88,7 @@ impl<'t> Rendered<'t> {
     }
 
     /// Those that may have a Redis. In `top` itself they are named by their files, because the folder stands for all that it holds.
-    pub(super) fn candidates(&self, top: &Path, options: &ChartOptions) -> Vec<Candidate> {
+    pub(super) fn candidates(&self, top: &Path, options: &ChartOptions, root: &Root) -> Vec<Candidate> {
         let kustomization = |folder: &PathBuf| {
             let normal = files::normal(folder);
             let is_base = folder.strip_prefix(top).unwrap_or(folder).iter().any(|name| BASES.iter().any(|base| name == *base));
@@ -93,8 +97,8 @@ impl<'t> Rendered<'t> {
                 true if self.included.contains(&normal) => Role::Part,
                 _ => Role::Own,
             };
-            let path = files::kustomization_in(folder).filter(|_| folder == top).unwrap_or_else(|| folder.clone());
-            (!self.components.contains(&normal) && !self.is_template(&path) && may_lead_to_redis(folder))
+            let path = files::kustomization_in(folder, root).filter(|_| folder == top).unwrap_or_else(|| folder.clone());
+            (!self.components.contains(&normal) && !self.is_template(&path) && may_lead_to_redis(folder, root))
                 .then(|| Candidate { role, ..Candidate::of(Kind::Kustomization, &path) })
         };
         let mut all: Vec<Candidate> = files::on_all_cores(&self.tree.kustomizations, kustomization).into_iter().flatten().collect();
@@ -102,12 +106,14 @@ impl<'t> Rendered<'t> {
             let files = self.files_below(chart);
             let may_bring_redis =
                 |text: String| hints_at_redis(&text) || text.contains("\ndependencies:") || text.starts_with("dependencies:");
-            if !chart.join("charts").is_dir() && !files.iter().any(|file| files::read_text(file).is_ok_and(may_bring_redis)) {
+            if !chart.join("charts").under(root).is_dir()
+                && !files.iter().any(|file| files::read_text(file, root).is_ok_and(may_bring_redis))
+            {
                 continue;
             }
-            let is_named_by_file = chart == top || files::kustomization_in(chart).is_some();
+            let is_named_by_file = chart == top || files::kustomization_in(chart, root).is_some();
             all.push(Candidate::of(Kind::Chart, &if is_named_by_file { chart.join("Chart.yaml") } else { chart.clone() }));
-            let environments = files.iter().filter(|file| options.values.is_empty() && chart_of_values(file) == Some(chart));
+            let environments = files.iter().filter(|file| options.values.is_empty() && chart_of_values(file, root) == Some(chart));
             all.extend(environments.map(|file| Candidate::of(Kind::Chart, file)));
         }
         all

@@ -1,7 +1,10 @@
 //! Loads a repaired copy of manifests that do not build, so that one error does not hide all others. It changes none of the user's files.
 
 use super::{Candidate, Deployment, Kind};
-use crate::manifest::{BuildRepair, Edit, LoadOptions, Place, Roles, object::files};
+use crate::{
+    base::root::Under as _,
+    manifest::{BuildRepair, Edit, LoadOptions, Place, Roles, object::files},
+};
 use std::{
     env, fs, io,
     path::{Path, PathBuf},
@@ -23,7 +26,7 @@ pub(crate) enum OnBuildError {
 impl Deployment {
     /// The deployment from a copy, with the places of the originals, if known repairs make it build. Otherwise it keeps its error.
     pub(crate) async fn repaired(self, on_error: OnBuildError, options: &LoadOptions) -> Self {
-        let is_known = || self.loaded.as_ref().is_err_and(|error| BuildRepair::of(error).is_some());
+        let is_known = || self.loaded.as_ref().is_err_and(|error| BuildRepair::of(error, options.root()).is_some());
         if on_error == OnBuildError::Stop || !matches!(self.candidate.kind, Kind::Kustomization | Kind::Manifests) || !is_known() {
             return self;
         }
@@ -57,7 +60,7 @@ async fn load_repaired(original: &Candidate, options: &LoadOptions) -> io::Resul
             }
             Ok(_) => break,
             Err(error) => {
-                let Some(repair) = BuildRepair::of(error) else { break };
+                let Some(repair) = BuildRepair::of(error, options.root()) else { break };
                 let (error, place) = (copy.original_text(&repair.error), copy.original_place(&repair.place));
                 if !copy.apply(&repair)? {
                     break;
@@ -84,10 +87,10 @@ impl Scratch {
         let root = tempfile::tempdir_in(env::temp_dir().canonicalize()?)?;
         // The copies hold Secrets.
         fs::set_permissions(&root, std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
-        let copy = Self { root, here: env::current_dir()?, is_absolute: candidate.path().is_absolute(), insertions: Vec::new() };
-        for file in candidate.sources(options).iter().filter(|path| path.is_file() && options.trust.is_inside(path)) {
+        let copy = Self { root, here: options.root().folder()?, is_absolute: candidate.path().is_absolute(), insertions: Vec::new() };
+        for file in candidate.sources(options).iter().filter(|path| path.under(options.root()).is_file() && options.trust.is_inside(path)) {
             fs::create_dir_all(copy.path(file).with_file_name(""))?;
-            fs::write(copy.path(file), fs::read(file)?)?;
+            fs::write(copy.path(file), fs::read(file.under(options.root()))?)?;
         }
         Ok(copy)
     }

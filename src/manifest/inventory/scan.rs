@@ -10,15 +10,18 @@ use super::{
     unused_values,
     walk::{Walk, walk},
 };
-use crate::manifest::{
-    LoadOptions, ManifestError, ManifestSet,
-    object::{files, yaml},
-    redis::concern::is_compose,
-    render::{
-        compose,
-        plan::{Plan, of_chart},
-        release::{Declared, helmfiles_in, is_helmfile, is_values_file, may_declare},
-        sources::declared,
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{
+        LoadOptions, ManifestError, ManifestSet,
+        object::{files, yaml},
+        redis::concern::is_compose,
+        render::{
+            compose,
+            plan::{Plan, of_chart},
+            release::{Declared, helmfiles_in, is_helmfile, is_values_file, may_declare},
+            sources::declared,
+        },
     },
 };
 use std::{
@@ -57,7 +60,7 @@ impl Scan {
     pub(super) fn of_given(paths: &[PathBuf], options: &LoadOptions) -> Result<Self, ManifestError> {
         match paths {
             [path] => Self::of(path, true, options),
-            _ => Ok(Self::of_one(Candidate::of_compose(paths.to_vec()))),
+            _ => Ok(Self::of_one(Candidate::of_compose(paths.to_vec(), options.root()))),
         }
     }
 
@@ -67,25 +70,27 @@ impl Scan {
 
     /// With `is_whole`, the folder itself is a candidate if all its objects can be applied together.
     pub(super) fn of(top: &Path, is_whole: bool, options: &LoadOptions) -> Result<Self, ManifestError> {
-        if is_one_deployment(top) {
+        let root = options.root();
+        if is_one_deployment(top, root) {
             let mut scan = Self::of_one(Candidate::named(top, options));
             // Loading the chart reports the files that it needs and cannot read.
-            if top.join("Chart.yaml").is_file()
-                && let Ok(Walk { tree, .. }) = walk(top, false)
+            if top.join("Chart.yaml").under(root).is_file()
+                && let Ok(Walk { tree, .. }) = walk(top, false, root)
             {
-                scan.values = unused_values::among(&tree.files, &Rendered::of(top, &tree, &options.trust), &BTreeSet::new());
+                scan.values = unused_values::among(&tree.files, &Rendered::of(top, &tree, &options.trust), &BTreeSet::new(), root);
             }
             return Ok(scan);
         }
-        let Walk { tree, ignored, closed } = walk(top, !is_whole || top.join(".git").exists())?;
+        let Walk { tree, ignored, closed } = walk(top, !is_whole || top.join(".git").under(root).exists(), root)?;
         let rendered = Rendered::of(top, &tree, &options.trust);
         let read = |path: &PathBuf| {
-            let text = files::read_text(path);
+            let text = files::read_text(path, root);
             let declaring = text.as_ref().ok().filter(|text| may_declare(text));
             let objects = declaring.map(|text| yaml::documents(text, &files::normal(path).into())).unwrap_or_default();
             let read = match text {
                 Ok(text)
-                    if is_compose(&text) && !rendered.owns(path) && !is_values_file(path) || compose::is_named_for_compose(path, &text) =>
+                    if is_compose(&text) && !rendered.owns(path) && !is_values_file(path, root)
+                        || compose::is_named_for_compose(path, &text) =>
                 {
                     if ignored.contains(path) {
                         Read::Other
@@ -109,7 +114,7 @@ impl Scan {
                 Read::Other => {}
             }
         }
-        let helmfiles = helmfiles_in(top, &tree.files);
+        let helmfiles = helmfiles_in(top, &tree.files, root);
         let releases: Vec<Declared> =
             declaring.iter().flat_map(|objects| declared(objects, &[], options)).chain(declared(&[], &helmfiles, options)).collect();
         // Values for a chart may have any name, and a key `services`.
@@ -120,14 +125,14 @@ impl Scan {
         plain.sort_by(|one, other| one.path.cmp(&other.path));
         let mut scan =
             Self { counts: [tree.files.len(), tree.kustomizations.len(), rendered.charts.len(), projects.len()], ..Self::default() };
-        scan.values = unused_values::among(&tree.files, &rendered, &values);
+        scan.values = unused_values::among(&tree.files, &rendered, &values, root);
         let patches = plain.extract_if(.., |file| file.is_patch() && file.has_redis()).map(|file| files::normal(&file.path));
         scan.remarks.extend(
             patches.map(|file| format!("skipped {}: without a selector it is a patch, and no kustomization lists it", file.display())),
         );
         scan.skipped = plain::remove_unrelated(&mut plain);
-        scan.candidates = rendered.candidates(top, &options.charts);
-        if !(is_whole && scan.merge(top, &plain)?) {
+        scan.candidates = rendered.candidates(top, &options.charts, root);
+        if !(is_whole && scan.merge(top, &plain, root)?) {
             // Beside Compose files, the name of the folder stands for those too.
             let has_own_name = !projects.is_empty() && plain::is_in_one_part(top, &plain);
             scan.candidates.extend(plain::candidates(top, &plain, &rendered, is_whole && !has_own_name));
@@ -157,17 +162,18 @@ impl Scan {
     }
 
     /// Makes one candidate of the only kustomization or chart and the files beside it, unless those have a Redis of their own.
-    fn merge(&mut self, top: &Path, plain: &[File]) -> Result<bool, ManifestError> {
+    fn merge(&mut self, top: &Path, plain: &[File], root: &Root) -> Result<bool, ManifestError> {
         let mut own = self.candidates.iter_mut().filter(|candidate| candidate.role == Role::Own);
         let (Some(only), None) = (own.next(), own.next()) else { return Ok(false) };
         let folder = only.path().to_owned();
         let beside = plain.iter().filter(|file| !file.path.starts_with(&folder) && !plain::is_example(top, &file.path));
         let beside: Vec<PathBuf> = beside.map(|file| file.path.clone()).collect();
         let is_left_out = |file: &File| !file.is_bystander() && beside.binary_search(&file.path).is_err();
-        if !folder.is_dir() || beside.is_empty() || plain.iter().any(|file| file.has_redis() || is_left_out(file)) {
+        if !folder.under(root).is_dir() || beside.is_empty() || plain.iter().any(|file| file.has_redis() || is_left_out(file)) {
             return Ok(false);
         }
-        let mut plan = if only.kind == Kind::Chart { of_chart(&folder)? } else { Plan { kustomizations: vec![folder], ..Plan::default() } };
+        let mut plan =
+            if only.kind == Kind::Chart { of_chart(&folder, root)? } else { Plan { kustomizations: vec![folder], ..Plan::default() } };
         plan.files.extend(beside);
         *only = Candidate { plan: Some(plan), ..Candidate::of(only.kind, top) };
         Ok(true)

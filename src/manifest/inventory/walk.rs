@@ -1,7 +1,10 @@
 //! Lists the files of a repository that may deploy something.
 
 use crate::{
-    base::products::mentions_redis,
+    base::{
+        products::mentions_redis,
+        root::{Root, Under as _},
+    },
     manifest::{
         ManifestError,
         object::{files, files::Tree, git},
@@ -43,15 +46,15 @@ pub(super) struct Walk {
 }
 
 /// Ignored folders are not entered; hidden ones only in the root of a repository.
-pub(super) fn walk(top: &Path, is_root: bool) -> Result<Walk, ManifestError> {
-    let (ignored, closed) = (git::ignored_below(top), RefCell::new(Vec::new()));
-    let tree = files::walk_into(top, |path, is_folder| {
+pub(super) fn walk(top: &Path, is_root: bool, root: &Root) -> Result<Walk, ManifestError> {
+    let (ignored, closed) = (git::ignored_below(top, root), RefCell::new(Vec::new()));
+    let tree = files::walk_into(top, root, |path, is_folder| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if !is_folder {
             // A link to a Redis that is not there is an error.
-            return !is_of_tools(&name) && (mentions_redis(&name) || path.exists());
+            return !is_of_tools(&name) && (mentions_redis(&name) || path.under(root).exists());
         }
-        let is_closed = || path.read_dir().inspect_err(|_| closed.borrow_mut().push(path.to_owned())).is_err();
+        let is_closed = || path.under(root).read_dir().inspect_err(|_| closed.borrow_mut().push(path.to_owned())).is_err();
         !(is_of_tools(&name) || FOREIGN.contains(&&*name) || name.starts_with('.') && !is_root || ignored.contains(path) || is_closed())
     })?;
     Ok(Walk { tree, ignored, closed: closed.into_inner() })

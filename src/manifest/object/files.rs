@@ -1,7 +1,10 @@
 //! Reads files with a limit and walks folders; it knows YAML files by their names only.
 
 use super::encoding;
-use crate::manifest::{ManifestError, Place, STANDARD_INPUT};
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{ManifestError, Place, STANDARD_INPUT},
+};
 use std::{
     fs::File,
     io::{self, Read},
@@ -29,20 +32,20 @@ pub fn standard_input() -> io::Result<Vec<u8>> {
 }
 
 /// The whole text of a file, or of standard input, read no further than the limit.
-pub(in crate::manifest) fn read_text(path: &Path) -> Result<String, ManifestError> {
+pub(in crate::manifest) fn read_text(path: &Path, root: &Root) -> Result<String, ManifestError> {
     let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
     let too_large = || ManifestError::TooLarge { path: path.to_owned(), limit_mib: MAX_MIB };
     let bytes = if path == Path::new(STANDARD_INPUT) {
         standard_input().map_err(unreadable)?
     } else {
-        let about = std::fs::metadata(path).map_err(unreadable)?;
+        let about = std::fs::metadata(path.under(root)).map_err(unreadable)?;
         if !about.is_file() {
             return Err(ManifestError::NotAFile { path: path.to_owned() });
         }
         if about.len() > MAX_MIB << 20 {
             return Err(too_large());
         }
-        File::open(path).and_then(limited).map_err(unreadable)?
+        File::open(path.under(root)).and_then(limited).map_err(unreadable)?
     };
     if bytes.len() as u64 > MAX_MIB << 20 {
         return Err(too_large());
@@ -70,27 +73,27 @@ pub(in crate::manifest) struct Tree {
 }
 
 /// Walks a folder.
-pub(in crate::manifest) fn walk(top: &Path) -> Result<Tree, ManifestError> {
-    walk_into(top, |path, is_folder| !is_folder || !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.')))
+pub(in crate::manifest) fn walk(top: &Path, root: &Root) -> Result<Tree, ManifestError> {
+    walk_into(top, root, |path, is_folder| !is_folder || !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.')))
 }
 
 /// Walks what `takes` takes of a folder. It gets each path, and whether that is a folder.
-pub(in crate::manifest) fn walk_into(top: &Path, takes: impl Fn(&Path, bool) -> bool) -> Result<Tree, ManifestError> {
+pub(in crate::manifest) fn walk_into(top: &Path, root: &Root, takes: impl Fn(&Path, bool) -> bool) -> Result<Tree, ManifestError> {
     let mut tree = Tree::default();
     let mut folders = vec![top.to_owned()];
     while let Some(folder) = folders.pop() {
         let unreadable = |cause| ManifestError::Unreadable { path: folder.clone(), cause };
-        for entry in std::fs::read_dir(&folder).map_err(unreadable)? {
+        for entry in std::fs::read_dir(folder.under(root)).map_err(unreadable)? {
             let entry = entry.map_err(unreadable)?;
             let kind = entry.file_type().map_err(unreadable)?;
-            let path = entry.path();
+            let path = folder.join(entry.file_name());
             if kind.is_dir() {
                 if takes(&path, true) {
                     folders.push(path);
                 }
             } else if is_manifest_name(&path) && takes(&path, false) {
                 // Only a link can lead elsewhere; the locks of editors are hidden ones that lead nowhere.
-                let is_file = match std::fs::metadata(&path) {
+                let is_file = match std::fs::metadata(path.under(root)) {
                     Ok(about) => about.is_file(),
                     Err(_) if entry.file_name().to_string_lossy().starts_with('.') => false,
                     Err(cause) => return Err(ManifestError::Unreadable { path, cause }),
@@ -100,10 +103,10 @@ pub(in crate::manifest) fn walk_into(top: &Path, takes: impl Fn(&Path, bool) -> 
                 }
             }
         }
-        if kustomization_in(&folder).is_some() {
+        if kustomization_in(&folder, root).is_some() {
             tree.kustomizations.push(folder.clone());
         }
-        if folder.join("Chart.yaml").is_file() {
+        if folder.join("Chart.yaml").under(root).is_file() {
             tree.charts.push(folder);
         }
     }
@@ -118,8 +121,11 @@ pub(crate) fn is_manifest_name(path: &Path) -> bool {
 }
 
 /// The kustomization file of a folder.
-pub(crate) fn kustomization_in(folder: &Path) -> Option<PathBuf> {
-    ["kustomization.yaml", "kustomization.yml", "Kustomization"].iter().map(|name| folder.join(name)).find(|path| path.is_file())
+pub(crate) fn kustomization_in(folder: &Path, root: &Root) -> Option<PathBuf> {
+    ["kustomization.yaml", "kustomization.yml", "Kustomization"]
+        .iter()
+        .map(|name| folder.join(name))
+        .find(|path| path.under(root).is_file())
 }
 
 /// Whether the path is a kustomization file by its name.

@@ -1,6 +1,7 @@
 //! Asks git which files it ignores, and which commit holds them. Outside a repository, and without git, there are none.
 
 use super::{files::is_manifest_name, guard::real};
+use crate::base::root::{Root, Under as _};
 use std::{
     collections::{BTreeSet, HashSet},
     ffi::OsStr,
@@ -57,8 +58,8 @@ impl Revision {
 }
 
 /// The ignored files and folders below `top`; none if `top` itself is ignored.
-pub(in crate::manifest) fn ignored_below(top: &Path) -> HashSet<PathBuf> {
-    let output = run(top, &["ls-files", "--others", "--ignored", "--exclude-standard", "--directory", "-z"].map(OsStr::new));
+pub(in crate::manifest) fn ignored_below(top: &Path, root: &Root) -> HashSet<PathBuf> {
+    let output = run(&top.under(root), &["ls-files", "--others", "--ignored", "--exclude-standard", "--directory", "-z"].map(OsStr::new));
     let paths = output.split(|byte| *byte == 0).filter(|path| !path.is_empty());
     let ignored: HashSet<PathBuf> = paths.map(|path| top.join(OsStr::from_bytes(path))).collect();
     if ignored.contains(top) { HashSet::new() } else { ignored }

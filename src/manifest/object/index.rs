@@ -1,7 +1,10 @@
 //! Finds objects by name, kind or label without reading the whole set each time.
 
 use super::json::{map, text};
-use crate::manifest::{ManifestSet, Object, ObjectKey, Workload, object::selector};
+use crate::{
+    base::root::Root,
+    manifest::{ManifestSet, Object, ObjectKey, Workload, object::selector},
+};
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -16,6 +19,8 @@ type Label<'s> = (&'s str, Option<(&'s str, &'s str)>);
 /// A set, indexed. Lists are in the order of the set.
 pub(crate) struct Index<'s> {
     pub(crate) all: &'s ManifestSet,
+    /// Where the files of its places begin, for a repair that reads one.
+    pub(crate) root: &'s Root,
     pub(super) plugin_policies: Vec<&'s Object>,
     positions: HashMap<Key<'s>, usize>,
     /// By kind and namespace.
@@ -27,11 +32,15 @@ pub(crate) struct Index<'s> {
 
 impl<'s> Index<'s> {
     pub(crate) fn of(all: &'s ManifestSet) -> Self {
+        Self::under(all, Root::CURRENT)
+    }
+
+    pub(crate) fn under(all: &'s ManifestSet, root: &'s Root) -> Self {
         let count = all.objects.len();
         let (positions, kinds) = (HashMap::with_capacity(count), HashMap::with_capacity(count));
         let (workloads, selectors) = (HashMap::with_capacity(count / 2), HashMap::with_capacity(count / 2));
         let plugin_policies = all.objects.iter().filter(|object| object.is_plugin_policy()).collect();
-        let mut index = Self { all, plugin_policies, positions, kinds, workloads, selectors };
+        let mut index = Self { all, root, plugin_policies, positions, kinds, workloads, selectors };
         for (position, object) in all.objects.iter().enumerate() {
             let key @ (kind, namespace, _) = object.borrowed_key();
             index.positions.entry(key).or_insert(position);

@@ -1,13 +1,14 @@
 //! What a file says, whatever its comments and layout.
 
 use super::{files, yaml};
+use crate::base::root::Root;
 use std::{fs, path::Path, sync::Arc};
 
 /// The content of a file without its comments and, for YAML, its layout; `None` if there is no such file.
 pub(crate) fn meaning(file: &Path) -> Option<Vec<u8>> {
     let has_slashes = file.extension().is_some_and(|own| ["tf", "tfvars", "jsonnet", "libsonnet", "cue"].iter().any(|known| own == *known));
     let code = |text: String| text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
-    let text = files::read_text(file).ok().map(|text| if has_slashes { code(text) } else { text });
+    let text = files::read_text(file, Root::CURRENT).ok().map(|text| if has_slashes { code(text) } else { text });
     text.map(|text| meaning_of_text(&text, files::is_manifest_name(file)).into_bytes()).or_else(|| fs::read(file).ok())
 }
 

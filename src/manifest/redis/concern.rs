@@ -5,6 +5,7 @@ use crate::{
     base::{
         products::{mentions_redis, mentions_redis_with},
         redact::names::{CREDENTIALS, holds},
+        root::{Root, Under as _},
     },
     manifest::{
         ManifestSet, Object, Roles, Workload, is_built_in,
@@ -88,7 +89,11 @@ impl Concern {
     /// Reads the file at `name` below `top`.
     pub(crate) fn of(top: &Path, name: &Path) -> Self {
         let is_ignored = name.iter().any(|part| is_of_tools(&part.to_string_lossy()));
-        files::read_text(&top.join(name)).ok().filter(|_| !is_ignored).map(|text| Self::of_text(name, &text)).unwrap_or_default()
+        files::read_text(&top.join(name), Root::CURRENT)
+            .ok()
+            .filter(|_| !is_ignored)
+            .map(|text| Self::of_text(name, &text))
+            .unwrap_or_default()
     }
 
     fn of_text(name: &Path, text: &str) -> Self {
@@ -147,10 +152,11 @@ impl Concern {
 }
 
 /// Whether a file, or one below a folder, says something about a Redis server.
-pub(crate) fn has_redis_below(path: &Path) -> bool {
-    let files = files::walk(&Path::new(".").join(path)).map_or_else(|_| vec![path.to_owned()], |tree| tree.files);
+pub(crate) fn has_redis_below(path: &Path, root: &Root) -> bool {
+    let files = files::walk(&Path::new(".").join(path), root).map_or_else(|_| vec![path.to_owned()], |tree| tree.files);
     let (top, is_archive) = (files::normal(path).with_file_name(""), path.extension().is_some_and(|extension| extension == "tgz"));
-    is_archive || files.iter().any(|file| !Concern::of(&top, files::normal(file).strip_prefix(&top).unwrap_or(file)).is_empty())
+    let folder = Path::new(".").join(&top).under(root);
+    is_archive || files.iter().any(|file| !Concern::of(&folder, files::normal(file).strip_prefix(&top).unwrap_or(file)).is_empty())
 }
 
 fn is_of_redis(object: &Object) -> bool {

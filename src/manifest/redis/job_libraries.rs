@@ -56,7 +56,7 @@ pub(in crate::manifest) fn named_by(words: &[String]) -> Option<&'static JobLibr
 pub(in crate::manifest) fn in_folder(folder: &Path, trust: &Trust) -> Option<(&'static JobLibrary, Place)> {
     let paths = DEPENDENCY_FILES.iter().map(|name| files::normal(&folder.join(name)));
     paths.filter(|path| trust.is_inside(path)).find_map(|path| {
-        let (library, line) = in_text(&files::read_text(&path).ok()?)?;
+        let (library, line) = in_text(&files::read_text(&path, trust.root()).ok()?)?;
         Some((library, Place { line, ..Place::of_file(path) }))
     })
 }

@@ -1,9 +1,12 @@
 //! The known repairs of manifests that do not build.
 
 use super::{duplicate_secret::has_all_values, kustomization::Kustomization};
-use crate::manifest::{
-    Edit, ManifestError, ManifestSet, Object, Place,
-    object::{files, yaml},
+use crate::{
+    base::root::Root,
+    manifest::{
+        Edit, ManifestError, ManifestSet, Object, Place,
+        object::{files, yaml},
+    },
 };
 use serde_json::Value;
 use std::{path::PathBuf, sync::Arc};
@@ -28,21 +31,21 @@ pub(crate) struct BuildRepair {
 }
 
 impl BuildRepair {
-    pub(crate) fn of(error: &ManifestError) -> Option<Self> {
-        let ManifestError::Kustomize { path, .. } = error else { return Self::of_tab(error) };
-        let (all, error) = (Kustomization::read_all(path.parent()?).ok()?, error.to_string());
-        let mut unreadable = referenced_files(&all).filter_map(|(file, text)| ManifestSet::parse(&text, file).err());
-        Self::of_generator(&all, &error).or_else(|| unreadable.find_map(|error| Self::of_tab(&error)))
+    pub(crate) fn of(error: &ManifestError, root: &Root) -> Option<Self> {
+        let ManifestError::Kustomize { path, .. } = error else { return Self::of_tab(error, root) };
+        let (all, error) = (Kustomization::read_all(path.parent()?, root).ok()?, error.to_string());
+        let mut unreadable = referenced_files(&all, root).filter_map(|(file, text)| ManifestSet::parse(&text, file).err());
+        Self::of_generator(&all, &error, root).or_else(|| unreadable.find_map(|error| Self::of_tab(&error, root)))
     }
 
     /// Lets a generator replace the object of its name.
-    fn of_generator(all: &[Kustomization], error: &str) -> Option<Self> {
-        let objects: Vec<Object> = referenced_files(all).flat_map(|(file, text)| yaml::documents(&text, &Arc::new(file))).collect();
-        for Kustomization { object, folder } in all {
+    fn of_generator(all: &[Kustomization], error: &str, root: &Root) -> Option<Self> {
+        let objects: Vec<Object> = referenced_files(all, root).flat_map(|(file, text)| yaml::documents(&text, &Arc::new(file))).collect();
+        for Kustomization { object, folder, .. } in all {
             for (field, kind) in [("/secretGenerator", "Secret"), ("/configMapGenerator", "ConfigMap")] {
                 for (at, generator) in object.items_at(field) {
                     let Some(keys) = missing_keys(&objects, kind, generator, error) else { continue };
-                    let is_for_copy_only = kind == "Secret" && has_all_values(generator, folder, all, &objects) != Some(true);
+                    let is_for_copy_only = kind == "Secret" && has_all_values(generator, folder, all, &objects, root) != Some(true);
                     let added: Vec<String> = keys.iter().map(|(key, value)| format!("`{key}: {value}`")).collect();
                     let change = format!("Give the generator {}, so that it replaces the other {kind}.", added.join(" and "));
                     return Some(Self {
@@ -60,9 +63,9 @@ impl BuildRepair {
     }
 
     /// Gives a line that is indented by a tab the indentation of the key above it.
-    fn of_tab(error: &ManifestError) -> Option<Self> {
+    fn of_tab(error: &ManifestError, root: &Root) -> Option<Self> {
         let ManifestError::NotYaml { place, words } = error else { return None };
-        let text = files::read_text(&place.file).ok().filter(|_| words.contains("indented by a tab"))?;
+        let text = files::read_text(&place.file, root).ok().filter(|_| words.contains("indented by a tab"))?;
         let mut lines = text.lines().take(usize::try_from(place.line).ok()?).collect::<Vec<_>>().into_iter().rev();
         let (line, above) = (lines.next()?, lines.find(|line| !line.trim().is_empty())?);
         let width = above.len() - above.trim_start_matches([' ', '-']).len() + if above.trim_end().ends_with(':') { 2 } else { 0 };
@@ -95,7 +98,7 @@ fn missing_keys(objects: &[Object], kind: &str, generator: &Value, error: &str) 
 }
 
 /// Kustomize itself reports the files that cannot be read.
-fn referenced_files(all: &[Kustomization]) -> impl Iterator<Item = (PathBuf, String)> {
+fn referenced_files(all: &[Kustomization], root: &Root) -> impl Iterator<Item = (PathBuf, String)> {
     let paths = all.iter().flat_map(Kustomization::references).filter(|path| files::is_manifest_name(path));
-    paths.filter_map(|path| files::read_text(&path).ok().map(|text| (path, text)))
+    paths.filter_map(|path| files::read_text(&path, root).ok().map(|text| (path, text)))
 }

@@ -1,11 +1,14 @@
 //! Compares a kustomize generator with the other definitions of its Secret.
 
 use super::kustomization::Kustomization;
-use crate::manifest::{
-    Object,
-    object::{
-        files,
-        json::{list, map, text},
+use crate::{
+    base::root::Root,
+    manifest::{
+        Object,
+        object::{
+            files,
+            json::{list, map, text},
+        },
     },
 };
 use serde_json::Value;
@@ -15,9 +18,9 @@ use std::{collections::BTreeMap, path::Path};
 type Entries = BTreeMap<String, String>;
 
 /// Whether a generator has every key and value of the other definitions; `None` if that is unknown.
-pub(super) fn has_all_values(generator: &Value, folder: &Path, all: &[Kustomization], objects: &[Object]) -> Option<bool> {
+pub(super) fn has_all_values(generator: &Value, folder: &Path, all: &[Kustomization], objects: &[Object], root: &Root) -> Option<bool> {
     let name = text(generator, "/name");
-    let own = generated(generator, folder)?;
+    let own = generated(generator, folder, root)?;
     let mut others = Vec::new();
     for secret in objects.iter().filter(|object| object.kind() == "Secret" && object.name() == name) {
         others.push(written(secret)?);
@@ -28,7 +31,7 @@ pub(super) fn has_all_values(generator: &Value, folder: &Path, all: &[Kustomizat
         }
         for other in list(&kustomization.object.json, "/secretGenerator") {
             if other["name"] == name && !std::ptr::eq(other, generator) {
-                others.push(generated(other, &kustomization.folder)?);
+                others.push(generated(other, &kustomization.folder, root)?);
             }
         }
     }
@@ -43,7 +46,7 @@ fn written(secret: &Object) -> Option<Entries> {
 }
 
 /// `None` if a value cannot be read.
-fn generated(generator: &Value, folder: &Path) -> Option<Entries> {
+fn generated(generator: &Value, folder: &Path, root: &Root) -> Option<Entries> {
     let mut entries = Entries::new();
     for literal in list(generator, "/literals") {
         let (key, value) = literal.as_str()?.split_once('=')?;
@@ -53,10 +56,10 @@ fn generated(generator: &Value, folder: &Path) -> Option<Entries> {
     for file in list(generator, "/files") {
         let file = file.as_str()?;
         let (key, path) = file.split_once('=').unwrap_or((file.rsplit('/').next()?, file));
-        entries.insert(key.to_owned(), files::read_text(&folder.join(path)).ok()?);
+        entries.insert(key.to_owned(), files::read_text(&folder.join(path), root).ok()?);
     }
     for file in list(generator, "/envs").iter().chain(generator.get("env")) {
-        let lines = files::read_text(&folder.join(file.as_str()?)).ok()?;
+        let lines = files::read_text(&folder.join(file.as_str()?), root).ok()?;
         for line in lines.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let (key, value) = line.split_once('=')?;
             entries.insert(key.to_owned(), value.to_owned());

@@ -1,6 +1,9 @@
 //! Reads what Helm prints: which template an object is from, and where its manifests begin.
 
-use crate::manifest::{ManifestError, Object, Place, object::files};
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{ManifestError, Object, Place, object::files},
+};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, HashMap},
@@ -8,12 +11,12 @@ use std::{
 };
 
 /// The first field of a chart that only helm can read: in a template, or its list of dependencies. `None` where all of it is plain YAML.
-pub(in crate::manifest) fn first_template(chart: &Path) -> Result<Option<Place>, ManifestError> {
+pub(in crate::manifest) fn first_template(chart: &Path, root: &Root) -> Result<Option<Place>, ManifestError> {
     let about = chart.join("Chart.yaml");
     let below = |file: &Path| file.strip_prefix(chart).is_ok_and(|way| way.iter().any(|part| part == "templates"));
-    let templates = files::walk(chart)?.files.into_iter().filter(|file| below(file));
+    let templates = files::walk(chart, root)?.files.into_iter().filter(|file| below(file));
     for (file, words) in templates.map(|file| (file, "{{")).chain([(about, "dependencies:")]) {
-        let text = files::read_text(&file)?;
+        let text = files::read_text(&file, root)?;
         let found = text.lines().zip(1..).find_map(|(line, number)| Some((number, line.find(words)? as u64 + 1)));
         if let Some((line, column)) = found {
             return Ok(Some(Place { line, column, ..Place::of_file(files::normal(&file)) }));
@@ -108,19 +111,20 @@ pub(in crate::manifest) fn without_report(text: &str) -> Cow<'_, str> {
 }
 
 /// What Helm reads of a chart's folder. It reads no other file of values unless a flag names it.
-pub(in crate::manifest) fn chart_files(chart: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(Path::new(".").join(chart)).into_iter().flatten().flatten().map(|entry| files::normal(&entry.path()));
+pub(in crate::manifest) fn chart_files(chart: &Path, root: &Root) -> Vec<PathBuf> {
+    let entries = root.entries(&Path::new(".").join(chart)).into_iter().flatten().map(|path| files::normal(&path));
     let is_read = |path: &PathBuf| match path.file_name().and_then(|name| name.to_str()) {
         Some("Chart.yaml" | "values.yaml" | "values.schema.json") => true,
-        name => !files::is_manifest_name(path) && !name.is_some_and(|name| path.is_dir() && has_only_values(path, name)),
+        name => !files::is_manifest_name(path) && !name.is_some_and(|name| path.under(root).is_dir() && has_only_values(path, name, root)),
     };
     entries.filter(is_read).collect()
 }
 
 /// Whether a folder of a chart holds values for environments or tests, and nothing that its templates read.
-fn has_only_values(folder: &Path, name: &str) -> bool {
-    let mut entries = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    !["templates", "charts", "crds", "files"].contains(&name) && entries.all(|path| path.is_dir() || files::is_manifest_name(&path))
+fn has_only_values(folder: &Path, name: &str, root: &Root) -> bool {
+    let mut entries = root.entries(folder).into_iter().flatten();
+    !["templates", "charts", "crds", "files"].contains(&name)
+        && entries.all(|path| path.under(root).is_dir() || files::is_manifest_name(&path))
 }
 
 #[cfg(test)]

@@ -4,8 +4,9 @@ use crate::{
     base::{
         glob::{LONGEST_PATTERN, literal_braces},
         redact::names::{CREDENTIALS, Kind, mentions},
+        root::{Root, Under as _},
     },
-    manifest::object::{files, git, guard::real},
+    manifest::object::{files, git},
 };
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use std::{
@@ -22,10 +23,10 @@ pub(super) struct Ignore(BTreeMap<PathBuf, Vec<Gitignore>>);
 
 impl Ignore {
     /// Whether these files, the outermost first, leave a real path out.
-    pub(super) fn ignores(&mut self, lists: &[PathBuf], path: &Path) -> bool {
+    pub(super) fn ignores(&mut self, lists: &[PathBuf], path: &Path, root: &Root) -> bool {
         let verdict = |file: &PathBuf| {
-            let below = path.strip_prefix(real(&file.with_file_name(""))).ok()?;
-            let read = |file: &PathBuf| files::read_text(file).map(|text| parse(&text)).unwrap_or_default();
+            let below = path.strip_prefix(root.real(&file.with_file_name(""))).ok()?;
+            let read = |file: &PathBuf| files::read_text(file, root).map(|text| parse(&text)).unwrap_or_default();
             last_match(self.0.entry(file.clone()).or_insert_with_key(read), below)
         };
         lists.iter().rev().find_map(verdict).unwrap_or(false)
@@ -33,24 +34,24 @@ impl Ignore {
 }
 
 /// The nearest real folder above a missing file, and the file below that.
-fn located(file: &Path) -> Option<(PathBuf, PathBuf)> {
-    let file = files::normal(&std::path::absolute(file).ok()?);
+fn located(file: &Path, root: &Root) -> Option<(PathBuf, PathBuf)> {
+    let file = files::normal(&std::path::absolute(file.under(root)).ok()?);
     let folder = file.ancestors().find(|above| above.is_dir())?;
-    Some((real(folder), real(folder).join(file.strip_prefix(folder).ok()?)))
+    Some((root.real(folder), root.real(folder).join(file.strip_prefix(folder).ok()?)))
 }
 
 /// The `.gitignore` files that apply to a missing file, the outermost first.
-pub(super) fn gitignores(file: &Path) -> Vec<PathBuf> {
+pub(super) fn gitignores(file: &Path, root: &Root) -> Vec<PathBuf> {
     let above = |folder: &PathBuf| folder.parent().filter(|_| !folder.join(".git").exists()).map(Path::to_owned);
-    let folders: Vec<PathBuf> = std::iter::successors(located(file).map(|(folder, _)| folder), above).collect();
+    let folders: Vec<PathBuf> = std::iter::successors(located(file, root).map(|(folder, _)| folder), above).collect();
     folders.iter().rev().map(|folder| folder.join(".gitignore")).filter(|list| list.is_file()).collect()
 }
 
 /// Whether a file that `folder` needs is missing because git ignores it. Git cannot be asked in the copies of `gate` and `fix`.
-pub(super) fn is_left_out(folder: &Path, file: &Path) -> bool {
-    let Some((_, whole)) = Some(file).filter(|file| !file.exists()).and_then(located) else { return false };
-    let (lists, mut ignore, folder) = (gitignores(file), Ignore::default(), real(folder));
-    ignore.ignores(&lists, &whole) && !ignore.ignores(&lists, &folder) || git::ignores(&folder, &whole)
+pub(super) fn is_left_out(folder: &Path, file: &Path, root: &Root) -> bool {
+    let Some((_, whole)) = Some(file).filter(|file| !file.under(root).exists()).and_then(|file| located(file, root)) else { return false };
+    let (lists, mut ignore, folder) = (gitignores(file, root), Ignore::default(), root.real(folder));
+    ignore.ignores(&lists, &whole, root) && !ignore.ignores(&lists, &folder, root) || git::ignores(&folder, &whole)
 }
 
 /// Whether the name of a file says that it holds secrets.

@@ -6,7 +6,10 @@ use super::{
     sources::declared,
 };
 use crate::{
-    base::products::mentions_redis,
+    base::{
+        products::mentions_redis,
+        root::{Root, Under as _},
+    },
     manifest::{
         LoadOptions,
         object::{files, json, yaml},
@@ -16,7 +19,6 @@ use crate::{
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -92,26 +94,31 @@ impl InputGraph {
 
     pub(crate) fn of_release(&mut self, release: &Listed) -> Inputs {
         let mut inputs = self.inputs(&release.folders);
-        inputs.files.extend(release.files.iter().cloned().flat_map(with_target));
+        inputs.files.extend(release.files.iter().cloned().flat_map(|path| with_target(path, self.options.root())));
         inputs
     }
 
     fn read(&mut self, path: &Path) -> Node {
         let here = Path::new(".").join(path);
-        let Some(real) = here.canonicalize().ok().filter(|real| real.starts_with(&self.top)) else { return Node::default() };
-        let mut node = if real.is_dir() { of_folder(&here) } else { self.of_file(path) };
-        node.next.extend(with_target(here));
-        node.own.files.extend(path.ancestors().filter(|above| above.is_symlink()).map(Path::to_owned));
+        let Some(real) = here.under(self.options.root()).canonicalize().ok().filter(|real| real.starts_with(&self.top)) else {
+            return Node::default();
+        };
+        let mut node = if real.is_dir() { of_folder(&here, self.options.root()) } else { self.of_file(path) };
+        node.next.extend(with_target(here, self.options.root()));
+        node.own.files.extend(path.ancestors().filter(|above| above.under(self.options.root()).is_symlink()).map(Path::to_owned));
         node
     }
 
     fn of_file(&mut self, file: &Path) -> Node {
+        let root = self.options.root();
         let (mut node, mut releases) = (Node::default(), Vec::new());
         node.own.files.insert(file.to_owned());
         // Loading reports a file that cannot be read.
-        let text = files::read_text(file).unwrap_or_default();
-        if let Some(Ok(Some(kustomization))) = files::is_kustomization_file(file).then(|| Kustomization::read(&file.with_file_name(""))) {
-            let file_of = |path: PathBuf| if path.is_file() { Some(path) } else { files::kustomization_in(&path) };
+        let text = files::read_text(file, root).unwrap_or_default();
+        if let Some(Ok(Some(kustomization))) =
+            files::is_kustomization_file(file).then(|| Kustomization::read(&file.with_file_name(""), root))
+        {
+            let file_of = |path: PathBuf| if path.under(root).is_file() { Some(path) } else { files::kustomization_in(&path, root) };
             node.next.extend(kustomization.references().into_iter().filter_map(file_of));
             releases = of_kustomization(&kustomization, &self.options.trust);
             let patches = kustomization.patches().into_iter().map(|patch| patch.object.json);
@@ -129,7 +136,7 @@ impl InputGraph {
         }
         for release in releases {
             let listed = release.listed(&[]);
-            node.own.files.extend(release.referred_files().chain(listed.files.iter().cloned()).flat_map(with_target));
+            node.own.files.extend(release.referred_files().chain(listed.files.iter().cloned()).flat_map(|path| with_target(path, root)));
             node.next.extend_from_slice(&listed.folders);
             self.releases.insert(listed);
         }
@@ -138,8 +145,8 @@ impl InputGraph {
 }
 
 /// Git names the target of a link as changed.
-fn with_target(path: PathBuf) -> impl Iterator<Item = PathBuf> {
-    let target = std::env::current_dir().and_then(|current| Ok(files::relative(&current, &path.canonicalize()?)));
+fn with_target(path: PathBuf, root: &Root) -> impl Iterator<Item = PathBuf> {
+    let target = root.folder().and_then(|current| Ok(files::relative(&current, &path.under(root).canonicalize()?)));
     target.into_iter().chain([path])
 }
 
@@ -149,13 +156,13 @@ fn redirects(patch: &Value) -> bool {
     PATHS.iter().any(|field| patch.pointer(field).is_some() || text.contains(&format!("\"{field}")))
 }
 
-fn of_folder(folder: &Path) -> Node {
-    let kustomization = files::kustomization_in(folder);
-    let mut node = if folder.join("Chart.yaml").is_file() { of_chart(folder) } else { Node::default() };
+fn of_folder(folder: &Path, root: &Root) -> Node {
+    let kustomization = files::kustomization_in(folder, root);
+    let mut node = if folder.join("Chart.yaml").under(root).is_file() { of_chart(folder, root) } else { Node::default() };
     if kustomization.is_none() && node.own.files.is_empty() {
-        node.next.extend(entries(folder).filter(|path| {
+        node.next.extend(entries(folder, root).filter(|path| {
             path.ends_with(SOURCE_IGNORE)
-                || path.is_dir() && !path.is_symlink()
+                || path.under(root).is_dir() && !path.under(root).is_symlink()
                 || [path, &path.with_extension("")].iter().any(|name| files::is_manifest_name(name))
         }));
     }
@@ -163,16 +170,16 @@ fn of_folder(folder: &Path) -> Node {
     node
 }
 
-fn of_chart(chart: &Path) -> Node {
-    let mut own: Vec<PathBuf> = OF_HELM.iter().flat_map(|name| files_below(&chart.join(name))).collect();
-    let texts: Vec<String> = own.iter().filter_map(|file| files::read_text(file).ok()).collect();
+fn of_chart(chart: &Path, root: &Root) -> Node {
+    let mut own: Vec<PathBuf> = OF_HELM.iter().flat_map(|name| files_below(&chart.join(name), root)).collect();
+    let texts: Vec<String> = own.iter().filter_map(|file| files::read_text(file, root).ok()).collect();
     let read: BTreeSet<&str> = texts.iter().flat_map(|text| text.split(".Files").skip(1)).map(path_of_call).collect();
-    own.extend(read.into_iter().flat_map(|path| files_below(&chart.join(path))));
+    own.extend(read.into_iter().flat_map(|path| files_below(&chart.join(path), root)));
     let declares =
         |text: &String| may_declare(text) && ["Application", "HelmRelease", "Kustomization"].iter().any(|kind| text.contains(kind));
-    let links = own.iter().filter(|file| file.is_symlink());
-    let may_be_more = texts.iter().any(declares) || links.clone().any(|link| link.is_dir());
-    let next = Release::folders_of(chart).into_iter().chain(links.cloned()).collect();
+    let links = own.iter().filter(|file| file.under(root).is_symlink());
+    let may_be_more = texts.iter().any(declares) || links.clone().any(|link| link.under(root).is_dir());
+    let next = Release::folders_of(chart, root).into_iter().chain(links.cloned()).collect();
     Node { own: Inputs { files: own.iter().map(|file| files::normal(file)).collect(), may_be_more }, next }
 }
 
@@ -186,15 +193,15 @@ fn path_of_call(call: &str) -> &str {
     }
 }
 
-fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.filter(|entry| !is_of_tools(&entry.file_name().to_string_lossy())).map(|entry| entry.path())
+fn entries(folder: &Path, root: &Root) -> impl Iterator<Item = PathBuf> {
+    let entries = root.entries(folder).into_iter().flatten();
+    entries.filter(|path| !is_of_tools(&path.file_name().unwrap_or_default().to_string_lossy()))
 }
 
 /// A link counts as a file.
-fn files_below(path: &Path) -> Vec<PathBuf> {
-    match path.symlink_metadata() {
-        Ok(about) if about.is_dir() => entries(path).flat_map(|entry| files_below(&entry)).collect(),
+fn files_below(path: &Path, root: &Root) -> Vec<PathBuf> {
+    match path.under(root).symlink_metadata() {
+        Ok(about) if about.is_dir() => entries(path, root).flat_map(|entry| files_below(&entry, root)).collect(),
         Ok(_) => vec![path.to_owned()],
         Err(_) => Vec::new(),
     }
@@ -202,8 +209,8 @@ fn files_below(path: &Path) -> Vec<PathBuf> {
 
 impl Inputs {
     /// The texts of the files that name a Redis.
-    pub(crate) fn texts_with_redis(&self) -> impl Iterator<Item = (&PathBuf, String)> {
-        self.files.iter().filter_map(|file| Some((file, files::read_text(file).ok().filter(|text| mentions_redis(text))?)))
+    pub(crate) fn texts_with_redis(&self, root: &Root) -> impl Iterator<Item = (&PathBuf, String)> {
+        self.files.iter().filter_map(|file| Some((file, files::read_text(file, root).ok().filter(|text| mentions_redis(text))?)))
     }
 }
 

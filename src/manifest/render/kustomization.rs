@@ -1,7 +1,10 @@
 //! Reads a user's kustomization file to find sources in it; kustomize alone decides what it means.
 
 use crate::{
-    base::trust::Trust,
+    base::{
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         ManifestError, Object, Place,
         object::{
@@ -28,6 +31,7 @@ pub(in crate::manifest) struct Kustomization {
     pub(in crate::manifest) folder: PathBuf,
     /// What is written in it; of the whole only the file is the place.
     pub(in crate::manifest) object: Object,
+    pub(in crate::manifest) root: Root,
 }
 
 /// A document that changes objects: a partial object, or a list of JSON 6902 operations.
@@ -42,27 +46,27 @@ pub(in crate::manifest) struct Patch {
 
 impl Kustomization {
     /// The kustomization of a folder; `None` where there is none, or where it is no YAML, which kustomize then says.
-    pub(in crate::manifest) fn read(folder: &Path) -> Result<Option<Self>, ManifestError> {
-        let Some(file) = files::kustomization_in(folder) else { return Ok(None) };
+    pub(in crate::manifest) fn read(folder: &Path, root: &Root) -> Result<Option<Self>, ManifestError> {
+        let Some(file) = files::kustomization_in(folder, root) else { return Ok(None) };
         let place = Place::of_file(files::normal(&file));
-        let written = yaml::documents(&files::read_text(&file)?, &place.file).into_iter().next();
-        Ok(written.map(|written| Self { folder: folder.to_owned(), object: Object { place, ..written } }))
+        let written = yaml::documents(&files::read_text(&file, root)?, &place.file).into_iter().next();
+        Ok(written.map(|written| Self { folder: folder.to_owned(), object: Object { place, ..written }, root: root.clone() }))
     }
 
-    pub(in crate::manifest) fn read_unless(folder: &Path, edited: Option<&Self>) -> Result<Option<Self>, ManifestError> {
-        edited.map_or_else(|| Self::read(folder), |edited| Ok(Some(Self { folder: folder.to_owned(), object: edited.object.clone() })))
+    pub(in crate::manifest) fn read_unless(folder: &Path, edited: Option<&Self>, root: &Root) -> Result<Option<Self>, ManifestError> {
+        edited.map_or_else(|| Self::read(folder, root), |edited| Ok(Some(Self { folder: folder.to_owned(), ..edited.clone() })))
     }
 
     /// All kustomizations that one refers to, itself first, then depth first in the order of the text.
-    pub(in crate::manifest) fn read_all(folder: &Path) -> Result<Vec<Self>, ManifestError> {
-        Self::read_all_from(folder, None)
+    pub(in crate::manifest) fn read_all(folder: &Path, root: &Root) -> Result<Vec<Self>, ManifestError> {
+        Self::read_all_from(folder, None, root)
     }
 
     /// The same, with `edited` in the place of the folder's own.
-    pub(in crate::manifest) fn read_all_from(folder: &Path, mut edited: Option<&Self>) -> Result<Vec<Self>, ManifestError> {
+    pub(in crate::manifest) fn read_all_from(folder: &Path, mut edited: Option<&Self>, root: &Root) -> Result<Vec<Self>, ManifestError> {
         let mut found: Vec<Self> = Vec::new();
-        traverse(folder, |folder| {
-            let kustomization = Self::read_unless(folder, edited.take())?;
+        traverse(folder, root, |folder| {
+            let kustomization = Self::read_unless(folder, edited.take(), root)?;
             let bases = kustomization.iter().flat_map(Self::bases).collect();
             found.extend(kustomization);
             Ok(bases)
@@ -76,7 +80,10 @@ impl Kustomization {
 
     /// The folders that it builds on.
     pub(in crate::manifest) fn bases(&self) -> Vec<PathBuf> {
-        self.resources().map(|way| files::normal(&self.folder.join(way))).filter(|path| Path::new(".").join(path).is_dir()).collect()
+        self.resources()
+            .map(|way| files::normal(&self.folder.join(way)))
+            .filter(|path| Path::new(".").join(path).under(&self.root).is_dir())
+            .collect()
     }
 
     /// The first resource that kustomize fetches, and its line.
@@ -88,27 +95,29 @@ impl Kustomization {
 
     /// Checks what kustomize is about to read: no file may exceed the limits of YAML, and an untrusted change stays in its repository.
     pub(in crate::manifest) fn check_references(folder: &Path, mut edited: Option<&Self>, trust: &Trust) -> Result<(), ManifestError> {
-        traverse(&files::normal(folder), |folder| {
+        let root = trust.root();
+        traverse(&files::normal(folder), root, |folder| {
             let mut folders = Vec::new();
-            files::kustomization_in(folder).iter().try_for_each(|file| check_size(file))?;
-            let Some(kustomization) = Self::read_unless(folder, edited.take())? else { return Ok(folders) };
+            files::kustomization_in(folder, root).iter().try_for_each(|file| check_size(file, root))?;
+            let Some(kustomization) = Self::read_unless(folder, edited.take(), root)? else { return Ok(folders) };
             let fields = ["resources", "bases", "components", "generators", "transformers", "validators"];
             for (at, entry) in fields.iter().flat_map(|field| kustomization.object.items_at(&format!("/{field}"))) {
                 let written = entry.as_str().unwrap_or_default();
                 let path = files::normal(&folder.join(written));
                 // Kustomize fetches anything that is no file, with the logins of this machine.
-                let is_remote = !path.exists() && !written.contains('\n') && (written.contains(':') || written.contains("github.com"));
+                let is_remote =
+                    !path.under(root).exists() && !written.contains('\n') && (written.contains(':') || written.contains("github.com"));
                 if !(if is_remote { trust.admits_reference(repository_of(written)) } else { trust.admits_path(&path) }) {
                     let place = kustomization.object.place_of(&at);
                     return Err(ManifestError::Outside { place, words: trust.refuse_path(Path::new(written)) });
                 }
-                folders.extend(path.is_dir().then_some(path));
+                folders.extend(path.under(root).is_dir().then_some(path));
             }
             kustomization
                 .references()
                 .iter()
-                .filter(|path| path.is_file() && trust.is_inside(path))
-                .try_for_each(|path| check_size(path))?;
+                .filter(|path| path.under(root).is_file() && trust.is_inside(path))
+                .try_for_each(|path| check_size(path, root))?;
             Ok(folders)
         })
     }
@@ -120,7 +129,7 @@ impl Kustomization {
         let both = words.iter().flat_map(|word| [Some(*word), word.split_once('=').map(|(_, path)| path)]).flatten();
         both.filter(|word| !word.is_empty() && word.len() < 1024 && !word.contains('\n'))
             .map(|word| files::normal(&self.folder.join(word)))
-            .filter(|path| *path != files::normal(&self.folder) && path.exists())
+            .filter(|path| *path != files::normal(&self.folder) && path.under(&self.root).exists())
             .collect()
     }
 
@@ -139,7 +148,7 @@ impl Kustomization {
                 } else {
                     let Some(way) = entry["path"].as_str().or(bare) else { continue };
                     let file = files::normal(&self.folder.join(way));
-                    let Ok(content) = files::read_text(&file) else { continue };
+                    let Ok(content) = files::read_text(&file, &self.root) else { continue };
                     (content, Arc::new(file), 0)
                 };
                 for mut object in yaml::documents(&content, &file) {
@@ -165,8 +174,8 @@ fn repository_of(url: &str) -> &str {
 }
 
 /// Refuses a YAML file whose aliases expand beyond the limits. Kustomize reports every other mistake.
-fn check_size(file: &Path) -> Result<(), ManifestError> {
-    let text = match files::read_text(file) {
+fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
+    let text = match files::read_text(file, root) {
         Ok(text) if text.contains('&') && text.contains('*') => text,
         Err(large @ ManifestError::TooLarge { .. }) if files::is_manifest_name(file) => return Err(large),
         _ => return Ok(()),
@@ -189,8 +198,12 @@ impl Patch {
 /// The folder that holds a kustomization and all that it refers to: for `k8s/overlays/prod`, which builds on `../../base`, it is `k8s`.
 #[must_use]
 pub fn home(folder: &Path) -> PathBuf {
-    let whole = |path: &Path| path.canonicalize().unwrap_or_else(|_| files::normal(path));
-    let Ok(all) = Kustomization::read_all(folder) else { return folder.to_owned() };
+    home_under(folder, Root::CURRENT)
+}
+
+pub(crate) fn home_under(folder: &Path, root: &Root) -> PathBuf {
+    let whole = |path: &Path| path.under(root).canonicalize().unwrap_or_else(|_| files::normal(path));
+    let Ok(all) = Kustomization::read_all(folder, root) else { return folder.to_owned() };
     let all: Vec<PathBuf> = all.iter().map(|kustomization| whole(&kustomization.folder)).collect();
     let own = whole(folder);
     let levels = own.ancestors().take_while(|home| !all.iter().all(|folder| folder.starts_with(home))).count();
@@ -204,10 +217,11 @@ pub fn home(folder: &Path) -> PathBuf {
 
 /// The folders in which a document's other files may be, nearest first: the manifests' own, their [`home`], and the one above that,
 /// unless it is outside the repository.
-pub(crate) fn neighbourhood(manifests: &Path) -> Vec<PathBuf> {
-    let own = if manifests.is_file() { manifests.with_file_name(".") } else { manifests.to_owned() };
-    let home = home(&own);
-    let above = (!home.join(".git").exists()).then(|| if home.file_name().is_some() { home.with_file_name(".") } else { home.join("..") });
+pub(crate) fn neighbourhood(manifests: &Path, root: &Root) -> Vec<PathBuf> {
+    let own = if manifests.under(root).is_file() { manifests.with_file_name(".") } else { manifests.to_owned() };
+    let home = home_under(&own, root);
+    let above = (!home.join(".git").under(root).exists())
+        .then(|| if home.file_name().is_some() { home.with_file_name(".") } else { home.join("..") });
     [own, home].into_iter().chain(above).map(|folder| folder.components().collect()).collect()
 }
 

@@ -1,9 +1,9 @@
 //! What every reader of manifests is given: the options for charts, and what the manifests may reach.
 
 use super::release::ChartOptions;
-use crate::base::trust::Trust;
+use crate::base::{root::Root, trust::Trust};
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -19,6 +19,15 @@ pub(crate) struct LoadOptions {
 impl LoadOptions {
     pub(crate) fn new(charts: ChartOptions, trust: Trust) -> Self {
         Self { charts: Arc::new(charts), trust }
+    }
+
+    /// The same for paths that begin in this folder.
+    pub(crate) fn rooted_at(&self, folder: &Path) -> Self {
+        Self { trust: self.trust.rooted_at(folder), ..self.clone() }
+    }
+
+    pub(crate) fn root(&self) -> &Root {
+        self.trust.root()
     }
 
     /// The defaults of the released functions, which take no options. The engine passes its own.

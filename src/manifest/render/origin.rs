@@ -1,9 +1,12 @@
 //! Finds where each field of a rendered object was written: in its source, in a patch, or in the kustomization.
 
 use super::kustomization::{Kustomization, Patch};
-use crate::manifest::{
-    ManifestError, Object, Place,
-    object::{files, json::text, pointer, yaml},
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{
+        ManifestError, Object, Place,
+        object::{files, json::text, pointer, yaml},
+    },
 };
 use serde_json::Value;
 use std::{
@@ -25,12 +28,12 @@ pub(in crate::manifest) struct Naming {
 }
 
 impl Naming {
-    pub(in crate::manifest) fn new(given: &Path) -> Result<Self, ManifestError> {
+    pub(in crate::manifest) fn new(given: &Path, root: &Root) -> Result<Self, ManifestError> {
         let unreadable = |cause| ManifestError::Unreadable { path: given.to_owned(), cause };
-        let folder = if given.is_dir() { given.to_owned() } else { given.parent().map(Path::to_owned).unwrap_or_default() };
+        let folder = if given.under(root).is_dir() { given.to_owned() } else { given.parent().map(Path::to_owned).unwrap_or_default() };
         let folder = if folder.as_os_str().is_empty() { PathBuf::from(".") } else { folder };
-        let resolved = folder.canonicalize().map_err(unreadable)?;
-        let here = std::env::current_dir().and_then(|here| here.canonicalize()).map_err(unreadable)?;
+        let resolved = folder.under(root).canonicalize().map_err(unreadable)?;
+        let here = root.folder().and_then(|here| here.canonicalize()).map_err(unreadable)?;
         Ok(Self { given: folder, resolved, here })
     }
 
@@ -87,7 +90,7 @@ impl Origins {
         object.place = Place { file: file.clone(), line: 0, column: 0 };
         let documents = self.sources.entry(path.clone()).or_insert_with(|| {
             // What kustomize could read a moment ago and we cannot is placed on its file alone.
-            yaml::documents(&files::read_text(&path).unwrap_or_default(), &file)
+            yaml::documents(&files::read_text(&path, Root::CURRENT).unwrap_or_default(), &file)
         });
         let Some(source) = closest(documents, object) else { return };
         object.place = source.place.clone();
@@ -105,7 +108,9 @@ impl Origins {
         let file = files::normal(&self.rendered_in.join(configured_in));
         object.place = Place::of_file(self.naming.name(&file));
         let folder = file.parent().unwrap_or(Path::new("/"));
-        let is_it = |kustomization: &&Kustomization| kustomization.folder.canonicalize().is_ok_and(|resolved| resolved == folder);
+        let is_it = |kustomization: &&Kustomization| {
+            kustomization.folder.under(&kustomization.root).canonicalize().is_ok_and(|resolved| resolved == folder)
+        };
         let Some(kustomization) = self.kustomizations.iter().find(is_it) else { return };
         let written = &kustomization.object;
         let field = if by.starts_with("Secret") { "/secretGenerator" } else { "/configMapGenerator" };
@@ -128,7 +133,7 @@ impl Origins {
         }
         for way in words("envs").map(|(_, word)| word).chain(entry["env"].as_str()) {
             let path = files::normal(&folder.join(way));
-            let text = files::read_text(&path).unwrap_or_default();
+            let text = files::read_text(&path, Root::CURRENT).unwrap_or_default();
             for (line, number) in text.lines().zip(1..) {
                 if let Some((key, _)) = line.split_once('=') {
                     let place = Place { line: number, column: 1, ..Place::of_file(self.naming.name(&path)) };

@@ -2,7 +2,10 @@
 
 use super::{helm, kustomization::Kustomization};
 use crate::{
-    base::products::mentions_any_server,
+    base::{
+        products::mentions_any_server,
+        root::{Root, Under as _},
+    },
     manifest::{
         ManifestError, ManifestSet,
         object::{files, files::Tree},
@@ -27,35 +30,35 @@ pub(in crate::manifest) struct Plan {
 }
 
 /// The plan for a path that is one set.
-pub(in crate::manifest) fn plan(path: &Path) -> Result<Plan, ManifestError> {
-    let plan = plan_of_all(path)?;
+pub(in crate::manifest) fn plan(path: &Path, root: &Root) -> Result<Plan, ManifestError> {
+    let plan = plan_of_all(path, root)?;
     if plan.kustomizations.len() > 1 {
         return Err(ManifestError::Several { path: path.to_owned(), candidates: plan.kustomizations });
     }
     Ok(plan)
 }
 
-fn plan_of_all(path: &Path) -> Result<Plan, ManifestError> {
-    let about = match std::fs::metadata(path) {
+fn plan_of_all(path: &Path, root: &Root) -> Result<Plan, ManifestError> {
+    let about = match std::fs::metadata(path.under(root)) {
         Ok(about) => about,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Err(ManifestError::Missing { path: path.to_owned() }),
         Err(cause) => return Err(ManifestError::Unreadable { path: path.to_owned(), cause }),
     };
     let folder =
         if about.is_dir() { path } else { path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")) };
-    if files::is_kustomization_file(path) || about.is_dir() && files::kustomization_in(path).is_some() {
+    if files::is_kustomization_file(path) || about.is_dir() && files::kustomization_in(path, root).is_some() {
         return Ok(Plan { kustomizations: vec![folder.to_owned()], ..Plan::default() });
     }
-    if (about.is_dir() || path.ends_with("Chart.yaml")) && is_chart(folder) {
-        return of_chart(folder);
+    if (about.is_dir() || path.ends_with("Chart.yaml")) && is_chart(folder, root) {
+        return of_chart(folder, root);
     }
     if !about.is_dir() {
         return Ok(Plan { files: vec![path.to_owned()], ..Plan::default() });
     }
-    let tree = files::walk(path)?;
+    let tree = files::walk(path, root)?;
     let owned = |file: &Path| tree.kustomizations.iter().any(|folder| file.starts_with(folder));
-    let charts = rendered_charts(&tree)?;
-    let (kustomizations, referred) = kustomizations(&tree)?;
+    let charts = rendered_charts(&tree, root)?;
+    let (kustomizations, referred) = kustomizations(&tree, root)?;
     let is_plain =
         |file: &Path| !owned(file) && !charts.iter().any(|chart| file.starts_with(chart)) && !referred.contains(&files::normal(file));
     let files = tree.files.iter().filter(|file| is_plain(file)).cloned().collect();
@@ -63,27 +66,31 @@ fn plan_of_all(path: &Path) -> Result<Plan, ManifestError> {
 }
 
 /// Whether a folder is a chart that can give objects.
-pub(in crate::manifest) fn is_chart(folder: &Path) -> bool {
-    let about = files::read_text(&folder.join("Chart.yaml"));
+pub(in crate::manifest) fn is_chart(folder: &Path, root: &Root) -> bool {
+    let about = files::read_text(&folder.join("Chart.yaml"), root);
     about.is_ok_and(|about| {
-        about.contains("dependencies:") || ["templates", "charts", "requirements.yaml"].iter().any(|part| folder.join(part).exists())
+        about.contains("dependencies:")
+            || ["templates", "charts", "requirements.yaml"].iter().any(|part| folder.join(part).under(root).exists())
     })
 }
 
 /// A chart whose templates are plain YAML needs no Helm.
-pub(in crate::manifest) fn of_chart(chart: &Path) -> Result<Plan, ManifestError> {
-    if helm::first_template(chart)?.is_some() || chart.join("charts").is_dir() || !chart.join("templates").is_dir() {
+pub(in crate::manifest) fn of_chart(chart: &Path, root: &Root) -> Result<Plan, ManifestError> {
+    if helm::first_template(chart, root)?.is_some()
+        || chart.join("charts").under(root).is_dir()
+        || !chart.join("templates").under(root).is_dir()
+    {
         return Ok(Plan { charts: vec![chart.to_owned()], ..Plan::default() });
     }
-    Ok(Plan { files: files::walk(&chart.join("templates"))?.files, ..Plan::default() })
+    Ok(Plan { files: files::walk(&chart.join("templates"), root)?.files, ..Plan::default() })
 }
 
 /// The charts that are rendered by themselves: not by a kustomization, and not as a part of another chart.
-fn rendered_charts(tree: &Tree) -> Result<Vec<PathBuf>, ManifestError> {
+fn rendered_charts(tree: &Tree, root: &Root) -> Result<Vec<PathBuf>, ManifestError> {
     let mut charts: Vec<PathBuf> = Vec::new();
     for chart in tree.charts.iter().filter(|chart| !tree.kustomizations.iter().any(|folder| chart.starts_with(folder))) {
         // A chart within another one is a part of it, and sorted behind it.
-        if !charts.last().is_some_and(|above| chart.starts_with(above)) && helm::first_template(chart)?.is_some() {
+        if !charts.last().is_some_and(|above| chart.starts_with(above)) && helm::first_template(chart, root)?.is_some() {
             charts.push(chart.clone());
         }
     }
@@ -91,11 +98,11 @@ fn rendered_charts(tree: &Tree) -> Result<Vec<PathBuf>, ManifestError> {
 }
 
 /// The kustomizations that no other one in the tree refers to, and everything that any of them refers to.
-fn kustomizations(tree: &Tree) -> Result<(Vec<PathBuf>, BTreeSet<PathBuf>), ManifestError> {
+fn kustomizations(tree: &Tree, root: &Root) -> Result<(Vec<PathBuf>, BTreeSet<PathBuf>), ManifestError> {
     let mut referred = BTreeSet::new();
     let mut components = BTreeSet::new();
     for folder in &tree.kustomizations {
-        let Some(kustomization) = Kustomization::read(folder)? else { continue };
+        let Some(kustomization) = Kustomization::read(folder, root)? else { continue };
         if kustomization.object.kind() == "Component" {
             components.insert(folder.clone());
         }
@@ -111,15 +118,15 @@ pub(in crate::manifest) fn hints_at_redis(text: &str) -> bool {
 }
 
 /// Whether rendering a folder may give a Redis. In doubt it may.
-pub(in crate::manifest) fn may_lead_to_redis(folder: &Path) -> bool {
-    let hints = |file: &PathBuf| files::read_text(file).is_ok_and(|text| hints_at_redis(&text));
+pub(in crate::manifest) fn may_lead_to_redis(folder: &Path, root: &Root) -> bool {
+    let hints = |file: &PathBuf| files::read_text(file, root).is_ok_and(|text| hints_at_redis(&text));
     let own = |folder: &PathBuf| {
-        let Ok(all) = Kustomization::read_all(folder) else { return true };
+        let Ok(all) = Kustomization::read_all(folder, root) else { return true };
         all.is_empty()
             || all.iter().any(|one| one.remote_base().is_some() || hints(&one.object.place.file) || one.references().iter().any(hints))
     };
-    if files::kustomization_in(folder).is_some() {
+    if files::kustomization_in(folder, root).is_some() {
         return own(&folder.to_owned());
     }
-    files::walk(&Path::new(".").join(folder)).map_or(true, |tree| tree.files.iter().any(hints) || tree.kustomizations.iter().any(own))
+    files::walk(&Path::new(".").join(folder), root).map_or(true, |tree| tree.files.iter().any(hints) || tree.kustomizations.iter().any(own))
 }

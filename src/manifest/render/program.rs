@@ -3,6 +3,7 @@
 use crate::{
     base::{
         host::{ThisHost, programs::old_helm},
+        root::{Root, Under as _},
         trust::Trust,
     },
     manifest::ManifestError,
@@ -35,6 +36,9 @@ pub(in crate::manifest) async fn run(
     }
     // They are written in Go and end soon, so they need not collect garbage as often as a server does.
     command.envs(std::env::var_os("GOGC").is_none().then_some(("GOGC", "400")));
+    if trust.root() != Root::CURRENT {
+        command.current_dir(Path::new(".").under(trust.root()));
+    }
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let Ok(output) = tokio::time::timeout(LIMIT, command.output()).await else {
         return Ok(Err(format!("{} {TIMED_OUT} {} s", program.display(), LIMIT.as_secs())));

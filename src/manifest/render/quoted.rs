@@ -2,7 +2,10 @@
 
 use super::kustomization::Kustomization;
 use crate::{
-    base::redact::{Redactor, names},
+    base::{
+        redact::{Redactor, names},
+        root::{Root, Under as _},
+    },
     manifest::{
         Object, Place,
         object::{files, json::list, yaml},
@@ -24,15 +27,15 @@ pub(in crate::manifest) struct Quoted {
 
 impl Quoted {
     /// Knows the secrets of a kustomization, and what defines its objects. Files that cannot be read are for kustomize to name.
-    pub(in crate::manifest) fn by_kustomize(folder: &Path) -> Self {
+    pub(in crate::manifest) fn by_kustomize(folder: &Path, root: &Root) -> Self {
         let mut quoted = Self::default();
-        for kustomization in Kustomization::read_all(folder).unwrap_or_default() {
+        for kustomization in Kustomization::read_all(folder, root).unwrap_or_default() {
             quoted.redactor.object(&kustomization.object.json);
             quoted.learn_generators(&kustomization);
             let resources = list(&kustomization.object.json, "/resources").iter().filter_map(Value::as_str);
             let resources: Vec<_> = resources.map(|way| files::normal(&kustomization.folder.join(way))).collect();
-            for path in kustomization.references().into_iter().filter(|path| path.is_file()) {
-                let Ok(text) = files::read_text(&path) else { continue };
+            for path in kustomization.references().into_iter().filter(|path| path.under(root).is_file()) {
+                let Ok(text) = files::read_text(&path, root) else { continue };
                 // What is no YAML may hold secrets all the same.
                 quoted.redactor.without_secret_maps(&text);
                 let is_resource = resources.contains(&path);
@@ -79,7 +82,7 @@ impl Quoted {
                 let literals = words("/literals").map(ToOwned::to_owned);
                 let paths = words("/files").chain(words("/envs")).chain(entry["env"].as_str());
                 let paths = paths.map(|word| kustomization.folder.join(word.split_once('=').map_or(word, |(_, path)| path)));
-                let kept: Vec<String> = paths.filter_map(|path| files::read_text(&path).ok()).collect();
+                let kept: Vec<String> = paths.filter_map(|path| files::read_text(&path, &kustomization.root).ok()).collect();
                 for secret in literals.chain(kept.iter().flat_map(|text| text.lines().chain([text.as_str()])).map(ToOwned::to_owned)) {
                     let value = secret.split_once('=').map_or(secret.as_str(), |(_, value)| value);
                     self.redactor.secret(value.trim_matches(['"', '\'']).as_bytes());

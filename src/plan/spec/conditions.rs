@@ -3,20 +3,26 @@
 //! `reference` is true of the manifests that come with the program. `runbook:ID` is true if the tree's README marks a block with that id.
 
 use super::{Document, SpecError};
-use crate::manifest::home;
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::home_under,
+};
 use std::{collections::BTreeSet, fs, path::Path};
 
 /// The conditions that are true of a tree.
 pub(super) struct Conditions(BTreeSet<String>);
 
 impl Conditions {
-    pub(super) fn of(tree: &Path, reference: &Path) -> Result<Self, SpecError> {
+    pub(super) fn of(tree: &Path, reference: &Path, root: &Root) -> Result<Self, SpecError> {
         let mut met = BTreeSet::new();
-        if matches!((tree.canonicalize(), reference.canonicalize()), (Ok(tree), Ok(reference)) if tree == reference) {
+        if matches!((tree.under(root).canonicalize(), reference.under(root).canonicalize()), (Ok(tree), Ok(reference)) if tree == reference)
+        {
             met.insert("reference".to_owned());
         }
-        if let Some(path) = [tree.join("README.md"), home(tree).join("README.md")].into_iter().find(|path| path.is_file()) {
-            let bytes = fs::read(&path).map_err(|cause| SpecError::Unreadable { path, cause })?;
+        if let Some(path) =
+            [tree.join("README.md"), home_under(tree, root).join("README.md")].into_iter().find(|path| path.under(root).is_file())
+        {
+            let bytes = fs::read(path.under(root)).map_err(|cause| SpecError::Unreadable { path, cause })?;
             let text = String::from_utf8_lossy(&bytes);
             met.extend(text.lines().filter_map(|line| line.trim().strip_prefix("# runbook:")).map(|id| format!("runbook:{}", id.trim())));
         }

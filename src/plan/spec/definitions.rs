@@ -1,7 +1,7 @@
 //! Steps that are written in Gherkin: a scenario with the tag `@step` gives a name to other steps.
 
 use super::{Document, STEP, SpecError, Written, files, parse, place_in};
-use crate::manifest::Place;
+use crate::{base::root::Root, manifest::Place};
 use cucumber::gherkin::{self, StepType};
 use regex::{Captures, Regex};
 use std::{
@@ -82,11 +82,11 @@ pub(crate) fn built_in() -> &'static [Definition] {
 ///
 /// # Errors
 /// A file has changed since it was read, and cannot be used any more.
-pub(crate) fn of(documents: &[Document]) -> Result<Vec<Definition>, SpecError> {
+pub(crate) fn of(documents: &[Document], root: &Root) -> Result<Vec<Definition>, SpecError> {
     let mut all = Vec::new();
     for document in documents {
-        if files::has_definitions(&files::read_text(&document.path)?) {
-            all.extend(Definition::all_in(&Written::read(&document.path)?)?);
+        if files::has_definitions(&files::read_text(&document.path, root)?) {
+            all.extend(Definition::all_in(&Written::read(&document.path, root)?)?);
         }
     }
     Ok(all)

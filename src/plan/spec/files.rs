@@ -1,9 +1,9 @@
 //! Finds a system's feature files below a folder, and tells them from those of other Cucumber suites.
 
 use super::{STEP, SpecError, is_id, parse};
-use crate::manifest::{
-    Place, decode,
-    guard::{Guard, real},
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{Place, decode, guard::Guard},
 };
 use std::{
     collections::BTreeSet,
@@ -23,11 +23,11 @@ pub(super) struct Listing {
 
 impl Listing {
     /// The files directly in `top` always count. One in a subfolder counts if it names a guarantee or defines a step, even if it is broken.
-    pub(super) fn of(top: &Path) -> Result<Self, SpecError> {
-        let mut listing = Self::walk(top);
+    pub(super) fn of(top: &Path, root: &Root) -> Result<Self, SpecError> {
+        let mut listing = Self::walk(top, root);
         let mut tagged = Vec::new();
         for file in std::mem::take(&mut listing.files) {
-            match fs::read(&file) {
+            match fs::read(file.under(root)) {
                 Ok(bytes) => tagged.push((file, IdTags::of(&bytes))),
                 Err(cause) => listing.unreadable.push((file, cause)),
             }
@@ -59,31 +59,31 @@ impl Listing {
         Ok(listing)
     }
 
-    fn walk(top: &Path) -> Self {
+    fn walk(top: &Path, root: &Root) -> Self {
         let (mut listing, mut open, guard) = (Self::default(), BTreeSet::from([top.to_owned()]), Guard::default());
         while let Some(path) = open.pop_first() {
             let is_below = path != top;
-            let entries = match path.metadata() {
+            let entries = match path.under(root).metadata() {
                 _ if is_below && path.ends_with("node_modules") => {
                     listing.skip(&path, "it holds installed packages");
                     continue;
                 }
-                found if is_below && is_loop(top, &path, &found) => {
+                found if is_below && is_loop(top, &path, &found, root) => {
                     listing.skip(&path, "the link forms a loop");
                     continue;
                 }
                 Ok(found) if !found.is_dir() => {
-                    listing.files.extend((found.is_file() && is_feature(&path) && guard.is_first_visit(real(&path))).then_some(path));
+                    listing.files.extend((found.is_file() && is_feature(&path) && guard.is_first_visit(root.real(&path))).then_some(path));
                     continue;
                 }
-                Ok(_) if !guard.is_first_visit(real(&path)) => continue,
-                Ok(_) => fs::read_dir(&path).and_then(Iterator::collect::<io::Result<Vec<_>>>),
+                Ok(_) if !guard.is_first_visit(root.real(&path)) => continue,
+                Ok(_) => root.entries(&path),
                 // A broken link that is named neither like a feature nor like a folder.
                 Err(_) if is_below && !is_feature(&path) && path.extension().is_some() => continue,
                 Err(cause) => Err(cause),
             };
             match entries {
-                Ok(entries) => open.extend(entries.iter().filter(|entry| !is_of_a_tool(entry)).map(fs::DirEntry::path)),
+                Ok(entries) => open.extend(entries.into_iter().filter(|entry| !is_of_a_tool(entry))),
                 Err(cause) => listing.unreadable.push((path, cause)),
             }
         }
@@ -105,16 +105,16 @@ fn is_feature(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))
 }
 
-fn is_of_a_tool(entry: &fs::DirEntry) -> bool {
-    let name = entry.file_name();
+fn is_of_a_tool(entry: &Path) -> bool {
+    let name = entry.file_name().unwrap_or_default();
     // Editors lock a file by a link of this name.
     name == ".git" || name == ".redis-conformance" || name.to_string_lossy().starts_with(".#")
 }
 
 /// Whether a link leads to itself, or to a folder that holds `top`.
-fn is_loop(top: &Path, path: &Path, found: &io::Result<fs::Metadata>) -> bool {
+fn is_loop(top: &Path, path: &Path, found: &io::Result<fs::Metadata>, root: &Root) -> bool {
     match found {
-        Ok(_) => path.is_symlink() && real(top).starts_with(real(path)),
+        Ok(_) => path.under(root).is_symlink() && root.real(top).starts_with(root.real(path)),
         Err(error) => !is_feature(path) && error.raw_os_error() == Some(nix::libc::ELOOP),
     }
 }
@@ -168,8 +168,8 @@ pub(super) fn has_definitions(text: &str) -> bool {
 }
 
 /// The text of a feature file, whichever editor saved it.
-pub(super) fn read_text(path: &Path) -> Result<String, SpecError> {
-    let bytes = fs::read(path).map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;
+pub(super) fn read_text(path: &Path, root: &Root) -> Result<String, SpecError> {
+    let bytes = fs::read(path.under(root)).map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;
     let problem = "this line is not UTF-8 text; save the file as UTF-8".to_owned();
     text_of(bytes).map_err(|line| SpecError::Form { place: Place { line, ..Place::of_file(path) }, problem })
 }
@@ -202,7 +202,7 @@ mod tests {
     }
 
     fn skipped(top: &Path) -> Vec<String> {
-        let listing = Listing::of(top).expect("a listing");
+        let listing = Listing::of(top, Root::CURRENT).expect("a listing");
         let name = |remark: &String| Some(remark.strip_prefix(top.to_str()?)?.split_once(" was skipped")?.0[1..].to_owned());
         listing.remarks.iter().filter_map(name).collect()
     }
@@ -214,9 +214,12 @@ mod tests {
         for (link, target) in [("c/up", ".."), ("d", "../shared"), ("e.feature", "a.feature"), ("README.md", "missing")] {
             symlink(target, top.join(link))?;
         }
-        assert_eq!(Listing::of(&top)?.files, [".b/b.feature", "a.feature", "c/c/c.FEATURE", "d/d.feature"].map(|name| top.join(name)));
+        assert_eq!(
+            Listing::of(&top, Root::CURRENT)?.files,
+            [".b/b.feature", "a.feature", "c/c/c.FEATURE", "d/d.feature"].map(|name| top.join(name))
+        );
         symlink("missing", top.join("orders"))?;
-        assert!(Listing::of(&top).is_err_and(|error| error.to_string().ends_with("orders cannot be read")));
+        assert!(Listing::of(&top, Root::CURRENT).is_err_and(|error| error.to_string().ends_with("orders cannot be read")));
         Ok(())
     }
 
@@ -282,10 +285,10 @@ mod tests {
         for (link, target) in [("loop", "loop"), ("web/root", "../.."), ("web/driver", "missing"), ("web/old.feature", "missing")] {
             symlink(target, top.join(link))?;
         }
-        assert_eq!(Listing::of(&top)?.files, [top.join("a.feature")]);
+        assert_eq!(Listing::of(&top, Root::CURRENT)?.files, [top.join("a.feature")]);
         assert_eq!(skipped(&top), ["loop", "node_modules", "web", "web/driver", "web/old.feature", "web/root"]);
         symlink("missing", top.join("orders/disk.feature"))?;
-        assert!(Listing::of(&top).is_err_and(|error| error.to_string().ends_with("disk.feature cannot be read")));
+        assert!(Listing::of(&top, Root::CURRENT).is_err_and(|error| error.to_string().ends_with("disk.feature cannot be read")));
         Ok(())
     }
 

@@ -14,7 +14,10 @@ mod syntax;
 mod system;
 mod tags;
 
-use crate::manifest::Place;
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::Place,
+};
 pub(crate) use citation::Citation;
 pub(crate) use coverage::{Coverage, Mismatch};
 use cucumber::{feature::Ext as _, gherkin};
@@ -125,8 +128,8 @@ struct Written {
 }
 
 impl Written {
-    fn read(path: &Path) -> Result<Self, SpecError> {
-        let text = files::read_text(path)?;
+    fn read(path: &Path, root: &Root) -> Result<Self, SpecError> {
+        let text = files::read_text(path, root)?;
         let Ok(feature) = parse(&text) else {
             let (line, problem) = syntax::first_mistake(&text);
             return Err(SpecError::Form { place: Place { line: line as u64, ..Place::of_file(path) }, problem });
@@ -134,9 +137,9 @@ impl Written {
         Ok(Self { file: Arc::new(path.to_path_buf()), feature })
     }
 
-    fn require_no_lost_step(&self, own: &[Definition]) -> Result<(), SpecError> {
+    fn require_no_lost_step(&self, own: &[Definition], root: &Root) -> Result<(), SpecError> {
         let Some(lost) = intent::lost_line(&self.feature, own) else { return Ok(()) };
-        let text = files::read_text(&self.file)?;
+        let text = files::read_text(&self.file, root)?;
         let offset = text.lines().skip(lost.below).position(|line| line.split_whitespace().eq(lost.text.split_whitespace()));
         let line = lost.below + offset.map_or(0, |offset| offset + 1);
         let problem = format!("{} {}", syntax::quoted(lost.text), lost.problem);
@@ -154,14 +157,14 @@ impl Document {
     /// # Errors
     /// [`SpecError`] names file and line: not Gherkin, a scenario outside a Rule, a Rule without exactly one id, an id twice.
     pub fn read(path: &Path) -> Result<Self, SpecError> {
-        Ok(Self::read_together(&[path.to_owned()])?.remove(0))
+        Ok(Self::read_together(&[path.to_owned()], Root::CURRENT)?.remove(0))
     }
 
     /// Reads the files of one system. Each may use the definitions of all.
-    fn read_together(paths: &[PathBuf]) -> Result<Vec<Self>, SpecError> {
-        let files: Vec<Written> = paths.iter().map(|path| Written::read(path)).collect::<Result<_, _>>()?;
+    fn read_together(paths: &[PathBuf], root: &Root) -> Result<Vec<Self>, SpecError> {
+        let files: Vec<Written> = paths.iter().map(|path| Written::read(path, root)).collect::<Result<_, _>>()?;
         let own = files.iter().map(Definition::all_in).collect::<Result<Vec<_>, _>>()?.concat();
-        files.iter().try_for_each(|written| written.require_no_lost_step(&own))?;
+        files.iter().try_for_each(|written| written.require_no_lost_step(&own, root))?;
         // A definition must also work if no scenario uses it yet.
         for definition in &own {
             expand([&definition.sample()], &definition.place.file, &own)?;
@@ -267,24 +270,24 @@ impl Document {
     /// # Errors
     /// As [`Document::read`]; a folder without a feature is an error too.
     pub fn read_all(path: &Path) -> Result<Vec<Self>, SpecError> {
-        Ok(Self::read_all_with_remarks(path)?.0)
+        Ok(Self::read_all_with_remarks(path, Root::CURRENT)?.0)
     }
 
     /// The same, with a remark on each thing that was skipped.
-    pub(crate) fn read_all_with_remarks(path: &Path) -> Result<(Vec<Self>, Vec<String>), SpecError> {
-        if path.is_file() {
-            return Ok((vec![Self::read(path)?], Vec::new()));
+    pub(crate) fn read_all_with_remarks(path: &Path, root: &Root) -> Result<(Vec<Self>, Vec<String>), SpecError> {
+        if path.under(root).is_file() {
+            return Ok((Self::read_together(&[path.to_owned()], root)?, Vec::new()));
         }
-        let listing = files::Listing::of(path)?;
+        let listing = files::Listing::of(path, root)?;
         if listing.files.is_empty() {
             return Err(SpecError::Empty(path.into()));
         }
-        Ok((Self::read_together(&listing.files)?, Vec::from_iter(listing.remarks)))
+        Ok((Self::read_together(&listing.files, root)?, Vec::from_iter(listing.remarks)))
     }
 
     /// The line of the Rule with this id.
-    pub(crate) fn place_of(&self, id: &str) -> Result<Place, SpecError> {
-        let rules = Written::read(&self.path)?.feature.rules;
+    pub(crate) fn place_of(&self, id: &str, root: &Root) -> Result<Place, SpecError> {
+        let rules = Written::read(&self.path, root)?.feature.rules;
         let rule = rules.iter().find(|rule| rule.tags.iter().any(|tag| tag == id));
         Ok(place_in(&self.path, rule.map(|rule| rule.position).unwrap_or_default()))
     }

@@ -2,6 +2,7 @@
 
 use super::{Document, SpecError, conditions::Conditions};
 use crate::{
+    base::root::{Root, Under as _},
     manifest::kustomization_in,
     plan::built_in::{BuiltIn, BuiltIns},
 };
@@ -43,26 +44,26 @@ impl System {
     ///
     /// # Errors
     /// [`SystemError`] when there is no such system or path, or its features cannot be read.
-    pub(crate) fn among(built_ins: BuiltIns, name: &str, home: &Path, manifests: Option<&Path>) -> Result<Self, SystemError> {
+    pub(crate) fn among(built_ins: BuiltIns, name: &str, home: &Path, manifests: Option<&Path>, root: &Root) -> Result<Self, SystemError> {
         if let Some(BuiltIn { entry, .. }) = built_ins.find(name) {
             let tree = manifests.map_or_else(|| home.join("k8s").join(name), Path::to_path_buf);
             // At the top of a repository, the template and the other overlays are not meant to be applied.
-            let is_repository = ["template/k8s", "k8s/overlays/dev"].iter().any(|folder| tree.join(folder).is_dir())
-                && tree.join("k8s").is_dir()
-                && kustomization_in(&tree).is_none();
+            let is_repository = ["template/k8s", "k8s/overlays/dev"].iter().any(|folder| tree.join(folder).under(root).is_dir())
+                && tree.join("k8s").under(root).is_dir()
+                && kustomization_in(&tree, root).is_none();
             let tree = if is_repository { tree.join("k8s") } else { tree };
-            let mut documents = Document::read_all(&home.join("features").join(name))?;
-            Conditions::of(&tree, &home.join("k8s").join(name))?.select(&mut documents);
+            let mut documents = Document::read_all_with_remarks(&home.join("features").join(name), root)?.0;
+            Conditions::of(&tree, &home.join("k8s").join(name), root)?.select(&mut documents);
             let named = tree.join(entry);
             // The document's own entry where the tree has it; another team's layout is taken as it is.
-            let manifests = if *entry != "." && named.is_dir() { named } else { tree.clone() };
+            let manifests = if *entry != "." && named.under(root).is_dir() { named } else { tree.clone() };
             return Ok(Self { name: name.into(), documents, tree, manifests });
         }
         let path = Path::new(name);
-        if matches!(path.try_exists(), Ok(false)) && !name.contains('/') {
+        if matches!(path.under(root).try_exists(), Ok(false)) && !name.contains('/') {
             return Err(SystemError::Unknown { name: name.into(), known: built_ins.names().map(Into::into).collect() });
         }
-        let documents = Document::read_all(&home.join("features/generic"))?;
+        let documents = Document::read_all_with_remarks(&home.join("features/generic"), root)?.0;
         Ok(Self { name: name.into(), documents, tree: path.into(), manifests: path.into() })
     }
 }

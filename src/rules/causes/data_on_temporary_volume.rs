@@ -82,7 +82,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, object) = (&facts.redis.server, facts.object().filter(|_| facts.pods() == 1)?);
     if object.is_of_compose() {
-        return object.named_volume(&facts.redis.data.dir);
+        return object.named_volume(&facts.redis.data.dir, facts.set.root);
     }
     let name = object.str_at(&format!("{}/name", facts.redis.data.mount))?;
     let (pointer, _) = facts.workload(server)?.volume(name)?;

@@ -10,6 +10,7 @@ mod values;
 mod wanted;
 
 use crate::{
+    base::root::Root,
     manifest::{
         Edit, Family, Index, ManifestSet, Place, Releases, Roles,
         applications::{Applications, Usage},
@@ -25,12 +26,14 @@ pub(crate) use trial::{Reader, new_findings, try_advice};
 pub(crate) use values::advise_values;
 
 /// The edits that may remove a finding: of a chart's values if it has some, or else of its lines. `None` if its rule knows none.
-pub(crate) async fn repair(set: &ManifestSet, releases: &Releases, finding: &Finding) -> Option<Vec<Edit>> {
-    let index = &Index::of(set);
+pub(crate) async fn repair(set: &ManifestSet, releases: &Releases, finding: &Finding, root: &Root) -> Option<Vec<Edit>> {
+    let index = &Index::under(set, root);
     let roles = &Roles::of_index(index);
     let redis = concerned(roles, finding).next()?;
     let usage = &Applications::of(index, roles).usage(redis, None, false);
-    values::edits(&Facts { set: index, roles, redis, usage }, releases, finding).await.or_else(|| edits(set, usage, finding))
+    values::edits(&Facts { set: index, roles, redis, usage }, releases, finding)
+        .await
+        .or_else(|| edits_of(Rule::with_id(&finding.id)?.repair?, index, usage, finding))
 }
 
 /// The Redis of a finding. One about Sentinels or a Service may belong to any Redis of its namespace.
@@ -43,11 +46,10 @@ pub(crate) fn concerned<'r>(roles: &'r Roles, finding: &Finding) -> impl Iterato
 
 /// The edits that the finding's rule makes in these objects.
 pub(super) fn edits(set: &ManifestSet, usage: &Usage, finding: &Finding) -> Option<Vec<Edit>> {
-    edits_of(Rule::with_id(&finding.id)?.repair?, set, usage, finding)
+    edits_of(Rule::with_id(&finding.id)?.repair?, &Index::of(set), usage, finding)
 }
 
-fn edits_of(repair: Repair, set: &ManifestSet, usage: &Usage, finding: &Finding) -> Option<Vec<Edit>> {
-    let set = &Index::of(set);
+fn edits_of(repair: Repair, set: &Index<'_>, usage: &Usage, finding: &Finding) -> Option<Vec<Edit>> {
     let roles = &Roles::of_index(set);
     concerned(roles, finding).find_map(|redis| repair(&Facts { set, roles, redis, usage }, finding).filter(|edits| !edits.is_empty()))
 }

@@ -17,7 +17,7 @@ impl Proposal {
     pub(super) fn of(set: &ManifestSet, facts: &Facts<'_>, finding: &Finding) -> Option<Self> {
         let set = addressed(set);
         let rule = Rule::with_id(&finding.id)?;
-        let edits = edits_of(rule.repair.or(rule.sketch)?, &set, facts.usage, finding)?;
+        let edits = edits_of(rule.repair.or(rule.sketch)?, &Index::under(&set, facts.set.root), facts.usage, finding)?;
         Some(Self { after: set.edited(&edits)?, edits })
     }
 }

@@ -2,7 +2,7 @@
 
 use super::starts::Starts;
 use crate::{
-    base::redact::Redactor,
+    base::{redact::Redactor, root::Under as _},
     config_file::Config,
     manifest::{
         BuildRepair, Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
@@ -349,7 +349,7 @@ impl Subject {
 
     /// Makes the secrets among its Helm values known, and those of its variants, as far as they are rendered.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
-        self.options.charts.teach_secrets(redactor);
+        self.options.charts.teach_secrets(redactor, self.options.root());
         if self.config.systems.own.contains_key(&self.system.name) {
             self.system.documents.iter().for_each(|document| document.teach_secrets(redactor));
         }
@@ -359,7 +359,16 @@ impl Subject {
 
     /// The variants of the config file, and the overlays of the tree.
     pub(crate) fn variant_names(&self) -> Vec<String> {
-        let folders = self.system.tree.join("overlays").read_dir().into_iter().flatten().flatten().filter(|entry| entry.path().is_dir());
+        let folders = self
+            .system
+            .tree
+            .join("overlays")
+            .under(self.options.root())
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter(|entry| entry.path().is_dir());
         let overlays = folders.map(|entry| entry.file_name().to_string_lossy().into_owned());
         self.parts.variants.keys().cloned().chain(overlays).collect::<BTreeSet<_>>().into_iter().collect()
     }
@@ -370,7 +379,7 @@ impl Subject {
             return Variant::Overlay(variant.system.manifests.clone(), variant.manifests().await);
         }
         let overlay = self.system.tree.join("overlays").join(name);
-        if overlay.is_dir() {
+        if overlay.under(self.options.root()).is_dir() {
             let rendered = async { self.supply(self.render_overlay(&overlay).await?).await }.await;
             return Variant::Overlay(overlay, rendered);
         }
@@ -409,14 +418,16 @@ impl Subject {
 
     /// The Compose file beside the manifests. Services that it builds run the images of the manifests.
     async fn compose_project(&self) -> Option<Variant> {
-        let folder =
-            neighbourhood(&self.system.tree).into_iter().find(|folder| folder.is_dir() && !compose::files_of(folder).is_empty())?;
+        let root = self.options.root();
+        let folder = neighbourhood(&self.system.tree, root)
+            .into_iter()
+            .find(|folder| folder.under(root).is_dir() && !compose::files_of(folder, root).is_empty())?;
         let set = self.manifests().await.unwrap_or_default();
         let mut images = BTreeMap::new();
         for container in set.workloads().flat_map(|workload| workload.containers()) {
             images.extend(container.ports().into_iter().filter_map(|port| Some((port, container.json["image"].as_str()?.to_owned()))));
         }
-        let project = compose::load(&compose::files_of(&folder), &images, &self.options.trust).transpose()?;
+        let project = compose::load(&compose::files_of(&folder, root), &images, &self.options.trust).transpose()?;
         Some(Variant::Overlay(folder, project.map(|(set, _)| Arc::new(set)).map_err(Arc::new)))
     }
 

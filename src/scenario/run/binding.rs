@@ -1,6 +1,7 @@
 //! Finds the function of each step, and names the steps that have none or more than one meaning.
 
 use crate::{
+    base::root::Root,
     plan::{
         built_in::BuiltIns,
         spec::{
@@ -25,7 +26,7 @@ pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {
     if first_unbound == scenario.steps.len() {
         return Ok(bound);
     }
-    let message = match definitions::of(&case.subject.system.documents) {
+    let message = match definitions::of(&case.subject.system.documents, Root::CURRENT) {
         Ok(own) => format!("{}\n`redis-conformance steps` lists the steps", faults(case, &own).join("\n")),
         Err(error) => format!("{}: this step cannot run, and the features have changed: {error}", scenario.lines(first_unbound)[0]),
     };
@@ -68,7 +69,7 @@ pub(super) fn described(lines: &[Line], problem: &str) -> String {
 /// # Errors
 /// The features cannot be read again.
 pub(crate) fn hiding_definitions(system: &System) -> Result<Vec<SpecError>, SpecError> {
-    let own = definitions::of(&system.documents)?;
+    let own = definitions::of(&system.documents, Root::CURRENT)?;
     if own.is_empty() {
         return Ok(mistakes(system));
     }

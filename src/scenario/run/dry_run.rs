@@ -5,7 +5,7 @@ use super::{
     refusals::refusals,
 };
 use crate::{
-    base::redact::Redactor,
+    base::{redact::Redactor, root::Root},
     config_file::not_under_start,
     manifest::{ManifestSet, Place, Workload},
     plan::spec::{
@@ -32,7 +32,7 @@ use std::{
 /// # Errors
 /// The features cannot be read again.
 pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Coverage) -> Result<Vec<String>, SpecError> {
-    let own = definitions::of(&subject.system.documents)?;
+    let own = definitions::of(&subject.system.documents, Root::CURRENT)?;
     let mut run = DryRun {
         subject,
         own: &own,
@@ -75,7 +75,7 @@ pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Covera
     for (id, mismatches) in &coverage.mismatches {
         let Some(case) = cases.iter().find(|case| case.guarantee == *id) else { continue };
         for document in subject.system.documents.iter().filter(|document| document.path == case.scenario.place.file) {
-            let place = Place { column: 0, ..document.place_of(id)? };
+            let place = Place { column: 0, ..document.place_of(id, Root::CURRENT)? };
             mismatches.iter().for_each(|mismatch| run.add(place.clone(), format!("{place}: {} {}", mismatch.text, mismatch.fix)));
         }
     }

@@ -1,6 +1,9 @@
 //! Where the systems that come with the product lie: the checkout's files where there are any, else those in the program.
 
-use crate::scenario::problem::Problem;
+use crate::{
+    base::root::{Root, Under as _},
+    scenario::problem::Problem,
+};
 use anyhow::Context as _;
 use std::{
     fs,
@@ -14,8 +17,8 @@ static EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/embedded
 ///
 /// # Errors
 /// When the embedded files cannot be written.
-pub(crate) fn home(spare: &Path) -> Result<PathBuf, Problem> {
-    if is_checkout() {
+pub(crate) fn home(spare: &Path, root: &Root) -> Result<PathBuf, Problem> {
+    if is_checkout(root) {
         return Ok(PathBuf::new());
     }
     let is_filled = EMBEDDED.last().is_some_and(|(name, _)| spare.join(name).is_file());
@@ -33,8 +36,9 @@ pub(crate) fn home(spare: &Path) -> Result<PathBuf, Problem> {
 pub(crate) const CHECKOUT: [&str; 3] = ["Cargo.toml", "features", "k8s"];
 
 /// Whether the current folder has the sources of this package. A team's repository may have `features/` and `k8s/` too.
-pub(crate) fn is_checkout() -> bool {
-    CHECKOUT.iter().all(|name| Path::new(name).exists()) && fs::read_to_string("Cargo.toml").is_ok_and(|text| is_own_package(&text))
+pub(crate) fn is_checkout(root: &Root) -> bool {
+    CHECKOUT.iter().all(|name| Path::new(name).under(root).exists())
+        && fs::read_to_string(Path::new("Cargo.toml").under(root)).is_ok_and(|text| is_own_package(&text))
 }
 
 fn is_own_package(cargo_toml: &str) -> bool {

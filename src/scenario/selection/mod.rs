@@ -7,7 +7,10 @@ mod subjects;
 mod systems;
 
 use crate::{
-    base::trust::Trust,
+    base::{
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     config_file::{Config, not_one_project},
     manifest,
     manifest::{LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory, inventory::OnBuildError},
@@ -45,15 +48,15 @@ pub(crate) struct Selection {
 }
 
 /// Whether nothing is at the path; a link that leads back to itself is something, which reading it will name.
-fn is_missing(path: &Path) -> bool {
-    matches!(path.try_exists(), Ok(false))
+fn is_missing(path: &Path, root: &Root) -> bool {
+    matches!(path.under(root).try_exists(), Ok(false))
 }
 
 impl Selection {
     /// The manifests that the command line names: files, folders and standard input.
     pub(crate) fn manifests(&self) -> impl Iterator<Item = PathBuf> {
         let named = self.names.iter().map(PathBuf::from).chain(self.manifests.clone()).chain(self.old.iter().map(|old| old.path.clone()));
-        named.filter(|path| path.exists())
+        named.filter(|path| path.under(self.trust.root()).exists())
     }
 
     /// How its manifests are read.
@@ -63,14 +66,14 @@ impl Selection {
 
     /// Whether a name is a chart that Helm fetches.
     pub(crate) fn is_chart(&self, name: &str) -> bool {
-        manifest::is_chart_reference(name, self.charts.chart_version.is_some())
+        manifest::is_chart_reference(name, self.charts.chart_version.is_some(), self.trust.root())
     }
 
     /// The files and folders of the command line that a run reads; a kustomization comes with what it builds on.
     pub(crate) fn reads(&self, config: &Config) -> Vec<PathBuf> {
         let options = &self.load_options(config);
         let (roots, paths): (Vec<PathBuf>, Vec<PathBuf>) =
-            self.manifests().partition(|path| self.manifests.is_empty() && path.join(".git").exists());
+            self.manifests().partition(|path| self.manifests.is_empty() && path.join(".git").under(self.trust.root()).exists());
         // Of a repository only its deployments, and what marks its root.
         let of_roots = roots.iter().flat_map(|root| {
             let candidates = inventory::in_repository(root, options).unwrap_or_default();
@@ -78,26 +81,31 @@ impl Selection {
         });
         let trees = paths.iter().filter(|path| *path != Path::new(STANDARD_INPUT)).map(|path| {
             // A Compose file names others beside it.
-            let is_compose =
-                path.is_file() && std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|line| line.starts_with("services:")));
+            let is_compose = path.under(self.trust.root()).is_file()
+                && std::fs::read_to_string(path.under(self.trust.root()))
+                    .is_ok_and(|text| text.lines().any(|line| line.starts_with("services:")));
             let folder = path.parent().map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder });
-            folder.filter(|_| is_compose).map_or_else(|| manifest::home(path), Path::to_path_buf)
+            folder.filter(|_| is_compose).map_or_else(|| manifest::home_under(path, self.trust.root()), Path::to_path_buf)
         });
-        let folders = self.manifests.iter().flat_map(|path| manifest::neighbourhood(path)).filter(|folder| folder.is_dir());
+        let folders = self
+            .manifests
+            .iter()
+            .flat_map(|path| manifest::neighbourhood(path, self.trust.root()))
+            .filter(|folder| folder.under(self.trust.root()).is_dir());
         let beside = folders.flat_map(|folder| {
-            let mut files = manifest::compose::files_of(&folder);
+            let mut files = manifest::compose::files_of(&folder, self.trust.root());
             files.extend((!files.is_empty()).then(|| folder.join(".env")));
             files.into_iter().chain([folder.join("template/k8s")])
         });
         let beside = beside.chain(self.manifests_given().and_then(crate::scenario::monitoring::Dashboard::file_near));
         // Releases name charts and values elsewhere in the tree.
         let elsewhere = paths.iter().flat_map(|path| {
-            let home = manifest::normal(&manifest::home(path));
+            let home = manifest::normal(&manifest::home_under(path, self.trust.root()));
             manifest::sources(path, options).into_iter().filter(move |source| !source.starts_with(&home))
         });
         trees
-            .chain(elsewhere.chain(of_roots).filter(|path| path.exists()))
-            .chain(beside.filter(|path| path.exists()))
+            .chain(elsewhere.chain(of_roots).filter(|path| path.under(self.trust.root()).exists()))
+            .chain(beside.filter(|path| path.under(self.trust.root()).exists()))
             .chain(self.with.iter().chain(&self.values).cloned())
             .collect()
     }
@@ -212,26 +220,27 @@ impl Selection {
     /// # Errors
     /// A usage problem that names what there is and what may have been meant.
     pub(crate) fn names(&self, config: &Config) -> Result<Vec<String>, Problem> {
+        let root = self.trust.root();
         let known: Vec<&str> = config.systems.own.keys().map(String::as_str).chain(config.built_ins.names()).collect();
         let names: Vec<String> = if self.names.is_empty() { config.systems.own.keys().cloned().collect() } else { self.names.clone() };
         if names.is_empty() {
             let known = known.join(", ");
             return Err(Problem::usage(format!("nothing to test: name a path to manifests or a system ({known})")));
         }
-        for name in names.iter().filter(|name| !is_missing(Path::new(name)) || !self.is_chart(name)) {
-            let is_path = !is_missing(Path::new(name)) || name.contains('/') || name.starts_with('.');
+        for name in names.iter().filter(|name| !is_missing(Path::new(name), root) || !self.is_chart(name)) {
+            let is_path = !is_missing(Path::new(name), root) || name.contains('/') || name.starts_with('.');
             if !known.contains(&name.as_str()) && !is_path {
                 let near = near(name, known.iter().copied());
                 let hint = if near.is_empty() { String::new() } else { format!("; did you mean {}?", near.join(" or ")) };
                 let known = known.join(", ");
                 return Err(Problem::usage(format!("{name:?} is neither an existing path nor a system ({known}){hint}")));
             }
-            if !known.contains(&name.as_str()) && is_missing(Path::new(name)) {
+            if !known.contains(&name.as_str()) && is_missing(Path::new(name), root) {
                 let wanted = "name a manifest file, a folder of manifests or a folder with a kustomization.yaml";
                 return Err(Problem::usage(format!("{name} does not exist; {wanted}")));
             }
         }
-        if let Some(missing) = self.with.iter().find(|path| !path.exists()) {
+        if let Some(missing) = self.with.iter().find(|path| !path.under(root).exists()) {
             return Err(Problem::usage(format!("--with: {} does not exist", missing.display())));
         }
         for manifests in &self.manifests {
@@ -242,14 +251,14 @@ impl Selection {
             if !known.contains(&name.as_str()) {
                 return Err(Problem::usage(format!("--manifests needs a system, but {name} is a path; leave one of them out")));
             }
-            if is_missing(manifests) && !self.is_chart(&manifests.to_string_lossy()) {
+            if is_missing(manifests, root) && !self.is_chart(&manifests.to_string_lossy()) {
                 return Err(Problem::usage(format!("--manifests: {} does not exist", manifests.display())));
             }
         }
-        if let Some(problem) = not_one_project(&self.manifests, "--with") {
+        if let Some(problem) = not_one_project(&self.manifests, "--with", root) {
             return Err(Problem::usage(format!("--manifests: {problem}")));
         }
-        if let Some(missing) = self.values.iter().find(|path| is_missing(path)) {
+        if let Some(missing) = self.values.iter().find(|path| is_missing(path, root)) {
             return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));
         }
         Ok(names)

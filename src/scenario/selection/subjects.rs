@@ -6,10 +6,10 @@ use super::{
     near,
 };
 use crate::{
+    base::root::Under as _,
     config_file::Config,
     manifest::{
         ManifestError,
-        guard::real,
         inventory::{Candidate, Deployment, Inventory, OnBuildError},
     },
     plan::spec::{Document, System, SystemError},
@@ -137,7 +137,7 @@ impl Selection {
     /// A problem with a feature, or a guarantee that no document has.
     fn systems(&self, config: &Config, spare: &Path) -> Result<Vec<Chosen>, Problem> {
         let names = self.names(config)?;
-        let home = home(spare)?;
+        let home = home(spare, self.trust.root())?;
         let systems: Vec<Chosen> = names.iter().map(|name| self.system(name, config, &home)).collect::<Result<_, _>>()?;
         let ids: Vec<&str> = systems
             .iter()
@@ -157,10 +157,11 @@ impl Selection {
     }
 
     fn system(&self, name: &str, config: &Config, home: &Path) -> Result<Chosen, Problem> {
+        let root = self.trust.root();
         let is_built_in = config.built_ins.find(name).is_some();
         if let Some(paths) = config.systems.own.get(name) {
             let manifests = self.manifests_given().unwrap_or(&paths.manifests).to_owned();
-            let (documents, mut remarks) = Document::read_all_with_remarks(&paths.features).map_err(anyhow::Error::from)?;
+            let (documents, mut remarks) = Document::read_all_with_remarks(&paths.features, root).map_err(anyhow::Error::from)?;
             remarks.extend(is_built_in.then(|| {
                 format!(
                     "the built-in guarantees of {name} were not tested: the config file has a system of that name; rename it to test both"
@@ -168,23 +169,26 @@ impl Selection {
             }));
             return Ok((System { name: name.into(), documents, tree: manifests.clone(), manifests }, remarks));
         }
-        let system = System::among(config.built_ins, name, home, self.manifests_given()).map_err(|error| match error {
+        let system = System::among(config.built_ins, name, home, self.manifests_given(), root).map_err(|error| match error {
             unknown @ SystemError::Unknown { .. } => Problem::usage(unknown),
             other => Problem::from(anyhow::Error::from(other)),
         })?;
-        Ok((system, if is_built_in && !is_checkout() { self.unused_folders(name, config) } else { Vec::new() }))
+        Ok((system, if is_built_in && !is_checkout(root) { self.unused_folders(name, config) } else { Vec::new() }))
     }
 
     /// Remarks on the user's folders that are named like a built-in system.
     fn unused_folders(&self, name: &str, config: &Config) -> Vec<String> {
+        let root = self.trust.root();
         let mut remarks = Vec::new();
         let features = Path::new("features").join(name);
-        if features.is_dir() && !config.systems.own.values().any(|system| real(&features).starts_with(real(&system.features))) {
+        if features.under(root).is_dir()
+            && !config.systems.own.values().any(|system| root.real(&features).starts_with(root.real(&system.features)))
+        {
             let remedy = "to run your own, add a system of another name to the config file";
             remarks.push(format!("{} was not read: {name} has built-in guarantees; {remedy}", features.display()));
         }
         for folder in [format!("k8s/{name}"), format!("./{name}")] {
-            if self.manifests.is_empty() && Path::new(&folder).is_dir() {
+            if self.manifests.is_empty() && Path::new(&folder).under(root).is_dir() {
                 remarks.push(format!(
                     "{folder} was not tested: {name} has built-in example manifests; to test yours, add --manifests {folder}"
                 ));

@@ -1,10 +1,7 @@
 //! Turns the keys of a system in the config file into the flags of the same names, so that it is read as a path is.
 
 use super::{Charts, Selection};
-use crate::{
-    config_file::{Config, Source},
-    manifest::guard::real,
-};
+use crate::config_file::{Config, Source};
 use std::path::Path;
 
 impl Selection {
@@ -32,7 +29,10 @@ impl Selection {
 
     /// The system that the config file gives this path to, if the path alone would give other objects.
     pub(super) fn system_at(&self, path: &Path, config: &Config) -> Option<Self> {
-        let has_path = |source: &Source| !source.is_one_path() && source.manifests.last().is_some_and(|last| real(last) == real(path));
+        let has_path = |source: &Source| {
+            !source.is_one_path()
+                && source.manifests.last().is_some_and(|last| self.trust.root().real(last) == self.trust.root().real(path))
+        };
         let (name, _) = config.systems.sources.iter().find(|(_, source)| self.is_configured && has_path(source))?;
         Some(self.of_system(name, config))
     }

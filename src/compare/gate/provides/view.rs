@@ -22,7 +22,6 @@ pub(super) struct View<'s> {
 
 impl<'s> View<'s> {
     pub(super) fn of(side: &mut Side<'_>, state: &'s State) -> Result<Self, Problem> {
-        side.version.enter()?;
         let index = Index::of(&state.rendered.set);
         let roles = Roles::of_index(&index);
         Ok(Self {

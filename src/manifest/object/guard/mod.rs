@@ -3,7 +3,10 @@
 #[cfg(test)]
 mod tests;
 
-use crate::manifest::{ManifestError, Place};
+use crate::{
+    base::root::Root,
+    manifest::{ManifestError, Place},
+};
 use std::{
     collections::{HashMap, HashSet},
     hash::{BuildHasher as _, Hash, RandomState},
@@ -137,15 +140,19 @@ impl Guard {
 
 /// The one name of a file or folder, whichever links lead to it. A path that does not exist stays as it is.
 pub(crate) fn real(path: &Path) -> PathBuf {
-    Path::new(".").join(path).canonicalize().unwrap_or_else(|_| path.to_owned())
+    Root::CURRENT.real(path)
 }
 
 /// Calls `read` once for `start` and for each path that it returns, depth first. Cycles are left out. Every route to a path counts against
 /// the budget, because kustomize and Helm take them all.
-pub(crate) fn traverse(start: &Path, mut read: impl FnMut(&Path) -> Result<Vec<PathBuf>, ManifestError>) -> Result<(), ManifestError> {
+pub(crate) fn traverse(
+    start: &Path,
+    root: &Root,
+    mut read: impl FnMut(&Path) -> Result<Vec<PathBuf>, ManifestError>,
+) -> Result<(), ManifestError> {
     let (mut open, mut targets) = (vec![(start.to_owned(), Guard::default())], HashMap::new());
     while let Some((path, above)) = open.pop() {
-        let guard = match above.follow(real(&path)) {
+        let guard = match above.follow(root.real(&path)) {
             Err(Refused::Cycle) => continue,
             followed => followed.map_err(|refused| refused.at(Place::of_file(&path)))?,
         };

@@ -1,7 +1,10 @@
 //! Each reader answers or refuses when its references form a cycle or multiply.
 
 use super::*;
-use crate::manifest::{Index, ManifestSet, Roles, sources, unknowable};
+use crate::{
+    base::root::Root,
+    manifest::{Index, ManifestSet, Roles, sources, unknowable},
+};
 use proptest::prelude::*;
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -129,7 +132,7 @@ proptest! {
     fn a_traversal_reads_all_that_it_can_reach_once(edges in prop::collection::vec(("[a-f]", "[a-f]"), 0..14)) {
         let targets = |path: &Path| edges.iter().filter(|(from, _)| path == Path::new(from)).map(|(_, to)| PathBuf::from(to)).collect::<Vec<_>>();
         let mut read = BTreeSet::new();
-        traverse(Path::new("a"), |path| {
+        traverse(Path::new("a"), Root::CURRENT, |path| {
             assert!(read.insert(path.to_owned()));
             Ok(targets(path))
         })?;

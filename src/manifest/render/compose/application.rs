@@ -1,10 +1,13 @@
 //! Records what a service has besides its settings: code that is built, a job library, and env files or variables that are missing.
 
 use super::Project;
-use crate::manifest::{
-    Object, Place,
-    object::json::{list, map, text},
-    redis::{job_libraries, job_libraries::JobLibrary},
+use crate::{
+    base::root::Under as _,
+    manifest::{
+        Object, Place,
+        object::json::{list, map, text},
+        redis::{job_libraries, job_libraries::JobLibrary},
+    },
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -53,7 +56,7 @@ impl Restart {
 impl Project {
     pub(super) fn describe_application(&self, name: &str, service: &Value, deployment: &mut Object) {
         deployment.places.insert(format!("{RESTART_POLICY}/{:?}", Restart::of(service)), deployment.place.clone());
-        if list(service, "/env_file").iter().any(|entry| !self.path(text(entry, "/path")).exists()) {
+        if list(service, "/env_file").iter().any(|entry| !self.path(text(entry, "/path")).under(self.trust.root()).exists()) {
             deployment.places.insert(MISSING_ENV_FILE.into(), self.place(name, "env_file", ""));
         }
         for (index, entry) in list(service, "/env_file").iter().enumerate() {

@@ -1,12 +1,15 @@
 //! Decides whether a Redis of a Compose project is only for development or tests.
 
-use crate::manifest::{
-    ManifestSet, Object,
-    object::{
-        files,
-        json::{list, map, text},
+use crate::{
+    base::root::Root,
+    manifest::{
+        ManifestSet, Object,
+        object::{
+            files,
+            json::{list, map, text},
+        },
+        words,
     },
-    words,
 };
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -75,8 +78,8 @@ impl Object {
 }
 
 /// Marks the services of the project that these files make.
-pub(super) fn mark(set: &mut ManifestSet, files: &[PathBuf], services: &Value) {
-    let paths: Vec<PathBuf> = files.iter().map(|file| within_repository(file)).collect();
+pub(super) fn mark(set: &mut ManifestSet, files: &[PathBuf], services: &Value, root: &Root) {
+    let paths: Vec<PathBuf> = files.iter().map(|file| within_repository(file, root)).collect();
     let is_for_production = paths.iter().any(|path| has_word(&path.to_string_lossy(), &PRODUCTION));
     let is_named = paths.iter().any(|path| is_named_for_development(path));
     let (all, has) = (map(services, ""), |service: &Value, fields: &[&str]| fields.iter().any(|field| !service[field].is_null()));
@@ -100,8 +103,8 @@ pub(super) fn mark(set: &mut ManifestSet, files: &[PathBuf], services: &Value) {
 }
 
 /// Whether the folder or values file of an overlay is named for development.
-pub(crate) fn is_for_development(path: &Path) -> bool {
-    let path = within_repository(path);
+pub(crate) fn is_for_development(path: &Path, root: &Root) -> bool {
+    let path = within_repository(path, root);
     // The name of a folder is judged more strictly than that of a file.
     let file = if path.extension().is_some() { path } else { path.join("_") };
     !has_word(&file.to_string_lossy(), &PRODUCTION) && is_named_for_development(&file)
@@ -116,11 +119,11 @@ fn has_option_for_developers(service: &Value) -> bool {
 }
 
 /// The path below the root of its repository, or else below the current folder. Folders above those say nothing: `~/dev/shop`.
-fn within_repository(file: &Path) -> PathBuf {
-    let here = std::env::current_dir().unwrap_or_default();
+fn within_repository(file: &Path, root: &Root) -> PathBuf {
+    let here = root.folder().unwrap_or_default();
     let path = files::normal(&here.join(file));
-    let root = path.ancestors().skip(1).find(|folder| folder.join(".git").exists()).unwrap_or(&here);
-    path.strip_prefix(root).map_or_else(|_| file.file_name().unwrap_or_default().into(), Path::to_path_buf)
+    let top = path.ancestors().skip(1).find(|folder| folder.join(".git").exists()).unwrap_or(&here);
+    path.strip_prefix(top).map_or_else(|_| file.file_name().unwrap_or_default().into(), Path::to_path_buf)
 }
 
 fn has_word(name: &str, list: &[&str]) -> bool {

@@ -2,7 +2,7 @@
 
 use super::Project;
 use crate::{
-    base::trust::Trust,
+    base::{root::Under as _, trust::Trust},
     manifest::{
         ImageRef,
         object::{
@@ -34,7 +34,8 @@ impl Project {
         let context = self.path(text(build, "/context"));
         let file = files::normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
         let inline = build["dockerfile_inline"].as_str().map(str::to_owned);
-        let instructions = instructions(&inline.or_else(|| self.trust.is_inside(&file).then(|| files::read_text(&file).ok())?)?);
+        let instructions =
+            instructions(&inline.or_else(|| self.trust.is_inside(&file).then(|| files::read_text(&file, self.trust.root()).ok())?)?);
         ImageRef::parse(&base_image(&instructions, build)?).family()?;
         let copies = instructions.iter().filter(|(name, _)| name == "COPY" || name == "ADD");
         let sources = copies.filter_map(|(_, words)| words.split_last()).flat_map(|(_, sources)| sources);
@@ -50,7 +51,7 @@ impl RedisBuild {
     pub(super) fn digest(&self, trust: &Trust) -> String {
         let mut hash = Sha256::new();
         // The build would report a file that cannot be read.
-        for bytes in self.files.iter().filter(|file| trust.is_inside(file)).filter_map(|file| fs::read(file).ok()) {
+        for bytes in self.files.iter().filter(|file| trust.is_inside(file)).filter_map(|file| fs::read(file.under(trust.root())).ok()) {
             code_lines(&String::from_utf8_lossy(&bytes)).for_each(|line| hash.update(format!("{line}\n")));
         }
         format!("{:x}", hash.finalize())
@@ -58,11 +59,12 @@ impl RedisBuild {
 }
 
 fn files_below(mut open: Vec<PathBuf>, trust: &Trust) -> Vec<PathBuf> {
+    let root = trust.root();
     let mut found = Vec::new();
     while let Some(path) = open.pop() {
-        if trust.is_inside(&path) && !path.is_symlink() && !path.ends_with(".git") {
-            open.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
-            found.extend(path.is_file().then(|| files::normal(&path)));
+        if trust.is_inside(&path) && !path.under(root).is_symlink() && !path.ends_with(".git") {
+            open.extend(root.entries(&path).into_iter().flatten());
+            found.extend(path.under(root).is_file().then(|| files::normal(&path)));
         }
     }
     found

@@ -67,7 +67,9 @@ impl Environment {
 
     /// Adds the variables of a file to `own`. Returns whether it could be read: it may be absent or encrypted.
     fn read(&mut self, file: &Path, format: Format, outer: &[&Variables], own: &mut Variables) -> Result<bool, ManifestError> {
-        let Some(text) = self.trust.admits_path(file).then(|| files::read_text(file).ok()).flatten() else { return Ok(false) };
+        let Some(text) = self.trust.admits_path(file).then(|| files::read_text(file, self.trust.root()).ok()).flatten() else {
+            return Ok(false);
+        };
         self.files.insert(files::normal(file));
         let invalid = env_file::parse((file, &text), format, &[&[&self.process], outer].concat(), own, &self.guard)?;
         self.invalid.extend(invalid.map(|place| (file.to_owned(), place)));

@@ -2,7 +2,7 @@
 
 use super::{Project, service::POD, storage::MOUNTS, unset::Usage, written::File};
 use crate::{
-    base::products,
+    base::{products, root::Root},
     manifest::{
         Edit, Object, Place,
         object::{
@@ -69,9 +69,9 @@ impl Object {
     }
 
     /// The edit that mounts it at this path instead.
-    pub(super) fn move_misplaced_volume(&self, path: &str) -> Option<Edit> {
+    pub(super) fn move_misplaced_volume(&self, path: &str, root: &Root) -> Option<Edit> {
         let (old, place) = self.misplaced_volume()?;
-        let (file, mounts) = (File::read(&place.file).ok()?, pointer::join("/services", self.service_name()) + "/volumes");
+        let (file, mounts) = (File::read(&place.file, root).ok()?, pointer::join("/services", self.service_name()) + "/volumes");
         file.documents.iter().find_map(|document| {
             let (at, entry) = document.items_at(&mounts).find(|(at, _)| document.place_of(at) == place)?;
             let Some(short) = entry.as_str() else { return Some(Edit::set(document, &format!("{at}/target"), path)) };

@@ -37,7 +37,11 @@ use self::{
 };
 pub(crate) use super::secrets::STAND_IN_PASSWORD;
 use crate::{
-    base::{products, trust::Trust},
+    base::{
+        products,
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         Edit, Family, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
         object::{
@@ -137,7 +141,7 @@ pub(crate) fn load(
     let name = text(&project.model, "/name").to_owned();
     let (mut set, untested) = project.into_set(remarks)?;
     identity::record(&mut set, &name, &folder, files, &services);
-    development::mark(&mut set, files, &services);
+    development::mark(&mut set, files, &services, trust.root());
     Ok(Some((set, [unread, untested].concat())))
 }
 
@@ -286,7 +290,7 @@ impl Project {
             if let Some(build) = self.redis_build(&self.model["services"][&name]) {
                 annotate(object, BUILD, build.digest(&self.trust));
             }
-            let env_files = self.env_files.iter().filter(|file| file.is_file() && self.trust.admits_path(file));
+            let env_files = self.env_files.iter().filter(|file| file.under(self.trust.root()).is_file() && self.trust.admits_path(file));
             object.places.extend(env_files.zip(0..).map(|(file, index)| (format!("{ENV_FILES}{index}"), Place::of_file(file))));
             if let Some((place, reason)) = self.missing_config(&name, server).or_else(|| self.obstacle(&name, server, &roles)) {
                 object.set_obstacle(place, reason);
@@ -328,7 +332,8 @@ impl Project {
             let reason = format!(
                 "its config file {shown} is missing, so Docker would mount a folder at {target}; create the file, or correct the path"
             );
-            (self.trust.admits_path(&path) && !path.is_file()).then(|| (self.place(name, "volumes", target), reason))
+            (self.trust.admits_path(&path) && !path.under(self.trust.root()).is_file())
+                .then(|| (self.place(name, "volumes", target), reason))
         })
     }
 
@@ -442,11 +447,11 @@ impl Object {
     }
 
     /// The edits that give a service of a Compose file a volume at this path: its misplaced one, or a new named one.
-    pub(crate) fn named_volume(&self, path: &str) -> Option<Vec<Edit>> {
+    pub(crate) fn named_volume(&self, path: &str, root: &Root) -> Option<Vec<Edit>> {
         if self.misplaced_volume().is_some() {
-            return self.move_misplaced_volume(path).map(|edit| vec![edit]);
+            return self.move_misplaced_volume(path, root).map(|edit| vec![edit]);
         }
-        let written = File::read(&self.place.file).ok()?;
+        let written = File::read(&self.place.file, root).ok()?;
         let file = written.documents.iter().rfind(|document| document.place.line <= self.place.line)?;
         let name = format!("{}-data", self.service_name());
         let (mounts, declared) = (pointer::join("/services", self.service_name()) + "/volumes", pointer::join("/volumes", &name));

@@ -7,7 +7,11 @@ use super::{
     written::File,
 };
 use crate::{
-    base::{products::mentions_redis, trust::Trust},
+    base::{
+        products::mentions_redis,
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         object::{
             files,
@@ -21,7 +25,6 @@ use crate::{
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -32,9 +35,10 @@ pub(crate) fn has_default_name(file: &Path) -> bool {
     NAMES.iter().any(|name| file.ends_with(name))
 }
 
-pub(crate) fn is_compose_file(path: &Path) -> bool {
-    path.is_file()
-        && files::read_text(path).is_ok_and(|text| is_compose(&text) && !is_values_file(path) || is_named_for_compose(path, &text))
+pub(crate) fn is_compose_file(path: &Path, root: &Root) -> bool {
+    path.under(root).is_file()
+        && files::read_text(path, root)
+            .is_ok_and(|text| is_compose(&text) && !is_values_file(path, root) || is_named_for_compose(path, &text))
 }
 
 /// Whether a file is for Compose by its name: one that starts nothing by itself, or one in JSON.
@@ -45,20 +49,20 @@ pub(in crate::manifest) fn is_named_for_compose(path: &Path, text: &str) -> bool
 }
 
 /// The file that Docker Compose reads by default after this one.
-pub(crate) fn override_of(file: &Path) -> Option<PathBuf> {
+pub(crate) fn override_of(file: &Path, root: &Root) -> Option<PathBuf> {
     let overrides = NAMES.iter().map(|name| file.with_file_name(name.replace('.', ".override.")));
-    overrides.filter(|_| file.is_file() && has_default_name(file)).find(|file| file.is_file())
+    overrides.filter(|_| file.under(root).is_file() && has_default_name(file)).find(|file| file.under(root).is_file())
 }
 
 /// The files that Docker Compose reads for a path, the one that overrides the other last.
-pub(crate) fn files_of(path: &Path) -> Vec<PathBuf> {
-    if !path.is_dir() {
+pub(crate) fn files_of(path: &Path, root: &Root) -> Vec<PathBuf> {
+    if !path.under(root).is_dir() {
         let mut overridden = NAMES.iter().map(|name| path.with_file_name(name));
-        let overridden = overridden.find(|file| override_of(file).is_some_and(|file| file == path));
+        let overridden = overridden.find(|file| override_of(file, root).is_some_and(|file| file == path));
         return overridden.iter().map(PathBuf::as_path).chain([path]).map(files::normal).collect();
     }
-    let Some(file) = NAMES.iter().map(|name| path.join(name)).find(|file| file.is_file()) else { return Vec::new() };
-    [Some(file.clone()), override_of(&file)].into_iter().flatten().map(|file| files::normal(&file)).collect()
+    let Some(file) = NAMES.iter().map(|name| path.join(name)).find(|file| file.under(root).is_file()) else { return Vec::new() };
+    [Some(file.clone()), override_of(&file, root)].into_iter().flatten().map(|file| files::normal(&file)).collect()
 }
 
 /// The services of one file, by their names.
@@ -73,8 +77,8 @@ pub(in crate::manifest) struct ServiceNames {
 
 impl ServiceNames {
     /// Loading the project reports a file that cannot be read.
-    pub(in crate::manifest) fn of(file: &Path) -> Self {
-        let Ok(file) = File::read(file) else { return Self::default() };
+    pub(in crate::manifest) fn of(file: &Path, root: &Root) -> Self {
+        let Ok(file) = File::read(file, root) else { return Self::default() };
         let is_whole = |service: &Value| ["image", "build", "extends", "provider"].iter().any(|field| !service[field].is_null());
         let defined: BTreeSet<String> = file.services().filter(|(_, service)| is_whole(service)).map(|(name, _)| name.clone()).collect();
         let includes = file.documents.iter().any(|document| document.at("/include").is_some());
@@ -84,8 +88,8 @@ impl ServiceNames {
 }
 
 /// Whether a file has only services of another one and publishes no port, so that it is of no use alone.
-pub(in crate::manifest) fn only_changes(file: &Path, base: &Path) -> bool {
-    let [Ok(own), Ok(base)] = [file, base].map(File::read) else { return false };
+pub(in crate::manifest) fn only_changes(file: &Path, base: &Path, root: &Root) -> bool {
+    let [Ok(own), Ok(base)] = [file, base].map(|path| File::read(path, root)) else { return false };
     let of_base: BTreeSet<&String> = base.services().map(|(name, _)| name).collect();
     own.services().all(|(name, service)| of_base.contains(name) && service["ports"].is_null())
 }
@@ -96,7 +100,7 @@ pub(in crate::manifest) fn chosen_by_env(file: &Path, trust: &Trust) -> Option<V
     let variables = Environment::new(Guard::default(), trust).of_project(&[file.with_file_name(".env")], &Variables::new(), None).ok()?;
     let separator = variables.get("COMPOSE_PATH_SEPARATOR").map_or(":", String::as_str);
     let chosen: Vec<PathBuf> = variables.get("COMPOSE_FILE")?.split(separator).map(|name| file.with_file_name("").join(name)).collect();
-    chosen.iter().all(|file| file.is_file() && trust.is_inside(file)).then_some(chosen)
+    chosen.iter().all(|file| file.under(trust.root()).is_file() && trust.is_inside(file)).then_some(chosen)
 }
 
 /// Whether a service has a Redis image that the Compose files need not name: by a variable, or by its Dockerfile.
@@ -131,8 +135,8 @@ pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet
     let mounted = services.flat_map(|(_, service)| list(service, "/volumes")).map(|mount| text(mount, "/source"));
     let given = ["/configs", "/secrets"].into_iter().flat_map(|kind| map(&project.model, kind).values()).map(|entry| text(entry, "/file"));
     for named in mounted.chain(given).filter(|path| path.starts_with('.')).map(|path| project.path(path)) {
-        let within = fs::read_dir(&named).into_iter().flatten().flatten().map(|entry| entry.path());
-        all.extend(within.chain([named]).filter(|path| path.is_file()).map(|path| files::normal(&path)));
+        let within = trust.root().entries(&named).into_iter().flatten();
+        all.extend(within.chain([named]).filter(|path| path.under(trust.root()).is_file()).map(|path| files::normal(&path)));
     }
     all
 }

@@ -14,12 +14,15 @@ use super::{
     written::File,
 };
 use crate::{
-    base::trust::Trust,
+    base::{
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         ManifestError, Object, Place,
         object::{
             files,
-            guard::{Cost, Guard, real},
+            guard::{Cost, Guard},
             json::{list, map, text},
             pointer,
         },
@@ -99,8 +102,8 @@ pub(super) fn resolve(paths: &[PathBuf], folder: &Path, trust: &Trust) -> Result
     Ok(Resolved { project: Project { unset, ..resolver.project }, remarks, files })
 }
 
-fn absolute(path: &Path) -> PathBuf {
-    files::normal(&std::path::absolute(Path::new(".").join(path)).unwrap_or_default())
+fn absolute(path: &Path, root: &Root) -> PathBuf {
+    files::normal(&std::path::absolute(Path::new(".").join(path).under(root)).unwrap_or_default())
 }
 
 /// A copy that counts against the size budget.
@@ -146,7 +149,7 @@ impl Resolver {
     }
 
     fn parse(&mut self, path: &Path) -> Result<Arc<File>, ManifestError> {
-        let file = self.parsed.remove(path).map_or_else(|| File::read(path).map(Arc::new), Ok)?;
+        let file = self.parsed.remove(path).map_or_else(|| File::read(path, self.project.trust.root()).map(Arc::new), Ok)?;
         if self.guard.is_first_visit(("parsed", path)) {
             self.project.trust.note_compose_variables(&file.text);
             self.environment.read_process();
@@ -169,7 +172,8 @@ impl Resolver {
         let given = usable(variable).or_else(|| usable(Some(scalar(&field["name"]))));
         self.project.is_named = given.is_some();
         let of_sample = if given.is_none() && self.environment.files.is_empty() { self.samples()?.remove(PROJECT_NAME) } else { None };
-        let of_folder = || project_name(&absolute(&self.project.folder).file_name().unwrap_or_default().to_string_lossy());
+        let of_folder =
+            || project_name(&absolute(&self.project.folder, self.project.trust.root()).file_name().unwrap_or_default().to_string_lossy());
         Ok(given.or(usable(of_sample)).unwrap_or_else(of_folder))
     }
 
@@ -210,7 +214,7 @@ impl Resolver {
     }
 
     fn way_to(&self, folder: &Path) -> PathBuf {
-        files::relative(&absolute(&self.project.folder), &absolute(folder))
+        files::relative(&absolute(&self.project.folder, self.project.trust.root()), &absolute(folder, self.project.trust.root()))
     }
 
     /// A document with its variables filled in, its fields in their long forms, and its paths relative to the top project.
@@ -237,7 +241,11 @@ impl Resolver {
         }
         let file = self.project.path(reference);
         admit(&file, place, &self.project.trust)?;
-        Ok(if file.is_file() { Ok(file) } else { Err(format!("{} is not there: add it or correct the path", file.display())) })
+        Ok(if file.under(self.project.trust.root()).is_file() {
+            Ok(file)
+        } else {
+            Err(format!("{} is not there: add it or correct the path", file.display()))
+        })
     }
 
     /// The model of one entry of `include`.
@@ -246,7 +254,7 @@ impl Resolver {
         let files: Vec<PathBuf> = located.iter().flatten().cloned().collect();
         let mut model = Value::Null;
         if let Some(first) = files.first() {
-            let inner = guard.follow(real(first)).map_err(|refused| refused.at(place.clone()))?;
+            let inner = guard.follow(self.project.trust.root().real(first)).map_err(|refused| refused.at(place.clone()))?;
             let folder = entry["project_directory"].as_str().map_or_else(|| first.with_file_name(""), |path| self.project.path(path));
             let part = Part { variables: self.variables_of_part(entry, &folder, outer, place)?, files, folder };
             let read = self.included.remove(&part).map_or_else(|| self.part(&part, &inner), Ok)?;
@@ -296,7 +304,7 @@ impl Resolver {
             }
         };
         let (base, source) = (text(&extends, "/service"), other.as_deref().unwrap_or(document));
-        let inner = guard.follow((real(&source.file), base)).map_err(|refused| refused.at(place.clone()))?;
+        let inner = guard.follow((self.project.trust.root().real(&source.file), base)).map_err(|refused| refused.at(place.clone()))?;
         let mut lower = self.extended(base, source, (heir, place), bases, &inner)?;
         self.project.written.inherit(heir, &self.parsed[&source.file], base);
         reset(&mut lower, &document.tags["services"][name]);

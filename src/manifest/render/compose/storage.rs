@@ -5,14 +5,17 @@ use super::{
     names::allowed,
     service::{POD, Pod, append},
 };
-use crate::manifest::{
-    ManifestError, ManifestSet, Object, Place, Roles,
-    object::{
-        files,
-        json::{list, map, text},
-        pointer,
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{
+        ManifestError, ManifestSet, Object, Place, Roles,
+        object::{
+            files,
+            json::{list, map, text},
+            pointer,
+        },
+        redis::roles::{Redis, Volume},
     },
-    redis::roles::{Redis, Volume},
 };
 use serde_json::{Value, json};
 use std::{
@@ -179,11 +182,11 @@ pub(crate) fn keep_anonymous_volumes(set: &ManifestSet) -> ManifestSet {
 }
 
 /// Whether a folder is for data: there is none yet, or nothing in it but what Redis writes.
-fn is_for_data(folder: &Path) -> io::Result<bool> {
-    if !folder.exists() {
+fn is_for_data(folder: &Path, root: &Root) -> io::Result<bool> {
+    if !folder.under(root).exists() {
         return Ok(true);
     }
-    let names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let names = fs::read_dir(folder.under(root))?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let names: Vec<String> = names.collect::<io::Result<_>>()?;
     Ok(names.iter().all(|name| {
         name == "appendonlydir"
@@ -195,6 +198,7 @@ fn is_for_data(folder: &Path) -> io::Result<bool> {
 
 impl Pod<'_> {
     pub(super) fn storage(&mut self) {
+        let root = self.project.trust.root();
         for entry in list(self.service, "/volumes") {
             let (source, target, read_only) = mount(entry);
             let place = self.place("volumes", &target);
@@ -221,7 +225,9 @@ impl Pod<'_> {
                             format!("{}; an empty volume is mounted at {target}", self.project.trust.refuse_path(&path)),
                         ));
                         self.claim(&name, &format!("folder {}", path.display()), &target, read_only, &place);
-                    } else if is_for_data(&path).is_ok_and(|is_for_data| is_for_data || path.is_dir() && content(&path).is_err()) {
+                    } else if is_for_data(&path, root)
+                        .is_ok_and(|is_for_data| is_for_data || path.under(root).is_dir() && content(&path, root).is_err())
+                    {
                         self.claim(&name, &format!("folder {}", path.display()), &target, read_only, &place);
                     } else {
                         self.files("ConfigMap", &path, &target, read_only, &place);
@@ -238,7 +244,7 @@ impl Pod<'_> {
                     definition["file"].as_str().filter(|path| !path.is_empty()).map(|path| self.project.path(path)),
                     definition["content"].as_str(),
                 ) {
-                    (Some(path), _) if path.exists() => self.files(kind, &path, &target, true, &place),
+                    (Some(path), _) if path.under(root).exists() => self.files(kind, &path, &target, true, &place),
                     (_, Some(text)) => {
                         let written = self.project.written.place(&format!("/{field}/{name}/content"), "");
                         self.mount_texts(
@@ -271,7 +277,7 @@ impl Pod<'_> {
 
     /// A file, or those of a folder, with their content as it is now.
     fn files(&mut self, kind: &str, path: &Path, target: &str, read_only: bool, place: &Place) {
-        let (files, mode) = match content(path) {
+        let (files, mode) = match content(path, self.project.trust.root()) {
             Ok(read) => read,
             Err(error) => return self.remarks.push((place.clone(), format!("{} does not get {target}: {error}", self.name))),
         };
@@ -334,17 +340,17 @@ fn key(file: &Path) -> String {
 }
 
 /// The text of a file, or of each in a folder, and the rights on the first.
-fn content(path: &Path) -> Result<(Vec<(PathBuf, String)>, u32), ManifestError> {
+fn content(path: &Path, root: &Root) -> Result<(Vec<(PathBuf, String)>, u32), ManifestError> {
     let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
     let mut files = vec![path.to_owned()];
-    if path.is_dir() {
-        let entries = fs::read_dir(path).map_err(unreadable)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
+    if path.under(root).is_dir() {
+        let entries = root.entries(path);
         // Hidden ones, such as `.env`, are for tools on the host, and often hold passwords.
         let is_hidden = |file: &Path| key(file).starts_with('.');
-        files = entries.map_err(unreadable)?.into_iter().filter(|file| file.is_file() && !is_hidden(file)).collect();
+        files = entries.map_err(unreadable)?.into_iter().filter(|file| file.under(root).is_file() && !is_hidden(file)).collect();
         files.sort();
     }
-    let mode = files.first().map_or(Ok(0), |file| Ok(fs::metadata(file)?.permissions().mode())).map_err(unreadable)?;
-    let texts = files.into_iter().map(|file| files::read_text(&file).map(|text| (file, text)));
+    let mode = files.first().map_or(Ok(0), |file| Ok(fs::metadata(file.under(root))?.permissions().mode())).map_err(unreadable)?;
+    let texts = files.into_iter().map(|file| files::read_text(&file, root).map(|text| (file, text)));
     Ok((texts.collect::<Result<_, _>>()?, mode & 0o777 | 0o444))
 }

@@ -1,12 +1,15 @@
 //! Compose files as they are written: where each field stands.
 
-use crate::manifest::{
-    ManifestError, Object, Place,
-    object::{
-        files,
-        json::{every_text, map},
-        pointer, yaml,
-        yaml::Dialect,
+use crate::{
+    base::root::Root,
+    manifest::{
+        ManifestError, Object, Place,
+        object::{
+            files,
+            json::{every_text, map},
+            pointer, yaml,
+            yaml::Dialect,
+        },
     },
 };
 use serde_json::Value;
@@ -19,8 +22,8 @@ pub(super) struct File {
 }
 
 impl File {
-    pub(super) fn read(path: &Path) -> Result<Self, ManifestError> {
-        let text = files::read_text(path)?;
+    pub(super) fn read(path: &Path, root: &Root) -> Result<Self, ManifestError> {
+        let text = files::read_text(path, root)?;
         let (documents, _) = yaml::read_as(Dialect::Compose, &text, &Arc::new(path.to_owned()))
             .map_err(|error| ManifestError::NotYaml { place: error.place, words: error.words })?;
         Ok(Self { text, documents: documents.into_iter().map(Arc::new).collect() })

@@ -2,7 +2,10 @@
 
 use super::{Build, RENDERED_CHARTS, secrets};
 use crate::{
-    base::trust::Trust,
+    base::{
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         ManifestSet,
         object::{files, json::list, pointer},
@@ -20,18 +23,21 @@ use std::{
 const PLUGINS: [&str; 3] = ["/generators", "/transformers", "/validators"];
 
 pub(super) fn reads_outside(kustomization: &Kustomization) -> bool {
-    kustomization.references().iter().any(|path| path.is_file() && !path.starts_with(files::normal(&kustomization.folder)))
+    kustomization
+        .references()
+        .iter()
+        .any(|path| path.under(&kustomization.root).is_file() && !path.starts_with(files::normal(&kustomization.folder)))
 }
 
 /// Copies the files below `root`, under their absolute paths and with their charts rendered. Returns the copy of `target`.
 pub(super) fn write(root: &Path, target: &Path, build: &Build, charts: &BTreeMap<PathBuf, ManifestSet>) -> io::Result<PathBuf> {
-    let (copy, all) = (Mirror(root), Kustomization::read_all_from(target, build.edited.as_ref()).map_err(io::Error::other)?);
+    let (copy, all) = (Mirror(root), Kustomization::read_all_from(target, build.edited.as_ref(), Root::CURRENT).map_err(io::Error::other)?);
     for kustomization in &all {
         named_files(kustomization, &build.trust)?.iter().try_for_each(|file| copy.write(file, fs::read(file)?))?;
     }
     for mut kustomization in all {
         secrets::take_out(&mut kustomization);
-        let Kustomization { folder, mut object } = kustomization;
+        let Kustomization { folder, mut object, .. } = kustomization;
         if build.is_unrestricted {
             copy.take_in(&mut object.json, &folder, &build.trust)?;
         }
@@ -43,7 +49,10 @@ pub(super) fn write(root: &Path, target: &Path, build: &Build, charts: &BTreeMap
         if folder == target {
             append(&mut object.json, "/buildMetadata", "originAnnotations");
         }
-        copy.write(&files::kustomization_in(&folder).unwrap_or_else(|| folder.join("kustomization.yaml")), object.json.to_string())?;
+        copy.write(
+            &files::kustomization_in(&folder, Root::CURRENT).unwrap_or_else(|| folder.join("kustomization.yaml")),
+            object.json.to_string(),
+        )?;
     }
     Ok(copy.path(target))
 }
@@ -54,11 +63,11 @@ fn append(kustomization: &mut Value, at: &str, entry: &str) {
 }
 
 fn named_files(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec<PathBuf>> {
-    let Kustomization { folder, object } = kustomization;
+    let Kustomization { folder, object, .. } = kustomization;
     let mut paths = kustomization.references();
     for way in PLUGINS.iter().flat_map(|at| list(&object.json, at)).filter_map(Value::as_str) {
         let own = files::normal(&folder.join(way));
-        paths.extend(files::walk(if own.is_dir() { &own } else { folder }).map_err(io::Error::other)?.files);
+        paths.extend(files::walk(if own.is_dir() { &own } else { folder }, Root::CURRENT).map_err(io::Error::other)?.files);
     }
     // Kustomize reads no other file without `take_in`, and any word may happen to be a path.
     let is_read = |path: &PathBuf| {

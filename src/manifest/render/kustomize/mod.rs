@@ -14,10 +14,13 @@ use super::{
     quoted::Quoted,
 };
 use crate::{
-    base::trust::Trust,
+    base::{
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         ManifestError, ManifestSet, Place,
-        object::{files, guard::real, json::list},
+        object::{files, json::list},
     },
 };
 use serde_json::json;
@@ -50,7 +53,7 @@ impl Build {
     }
 
     pub(in crate::manifest) fn kustomizations(&self) -> Result<Vec<Kustomization>, ManifestError> {
-        Kustomization::read_all_from(&self.folder, self.edited.as_ref())
+        Kustomization::read_all_from(&self.folder, self.edited.as_ref(), self.trust.root())
     }
 
     /// The objects of the output, placed in their sources.
@@ -61,7 +64,7 @@ impl Build {
         rendered_in: &Path,
         charts: BTreeMap<PathBuf, ManifestSet>,
     ) -> Result<ManifestSet, ManifestError> {
-        let file = files::kustomization_in(&self.folder).unwrap_or_else(|| self.folder.clone());
+        let file = files::kustomization_in(&self.folder, self.trust.root()).unwrap_or_else(|| self.folder.clone());
         let mut set = ManifestSet::default();
         for words in &output.warnings {
             set.remark(Place::of_file(files::normal(&file)), words.clone());
@@ -73,7 +76,7 @@ impl Build {
             }
             other => other,
         })?;
-        let mut origins = Origins::new(Naming::new(given)?, self.kustomizations()?, rendered_in);
+        let mut origins = Origins::new(Naming::new(given, self.trust.root())?, self.kustomizations()?, rendered_in);
         charts.into_iter().for_each(|(folder, set)| origins.add_source(folder.join(RENDERED_CHARTS), set.objects));
         for (place, _) in &mut set.remarks {
             *place = Place::of_file(&*place.file);
@@ -92,10 +95,11 @@ pub(in crate::manifest) async fn render(
     build: &Build,
     charts: &BTreeMap<PathBuf, ManifestSet>,
 ) -> Result<(Output, PathBuf), ManifestError> {
+    let root = build.trust.root();
     let (folder, all) = (build.folder.as_path(), build.kustomizations()?);
     let program = Program::find().ok_or_else(|| ManifestError::NoKustomize { path: folder.to_owned() })?;
     let unreadable = |cause| ManifestError::Unreadable { path: folder.to_owned(), cause };
-    let target = folder.canonicalize().map_err(unreadable)?;
+    let target = folder.under(root).canonicalize().map_err(unreadable)?;
     let wrapper = Wrapper::around(&target).map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;
     let needs_copy =
         !charts.is_empty() || build.lacks_secrets || build.edited.is_some() || build.is_unrestricted && all.iter().any(copy::reads_outside);
@@ -107,12 +111,12 @@ pub(in crate::manifest) async fn render(
         (Err(words), Some(_)) => {
             let patches: Vec<_> = build.edited.iter().flat_map(Kustomization::patches).map(|patch| patch.object.json).collect();
             let words = words.replace(&*wrapper.folder.join("copy").to_string_lossy(), "");
-            Err(refusal(folder, &Quoted::by_documents(patches.iter()).redacted(&words)))
+            Err(refusal(folder, &Quoted::by_documents(patches.iter()).redacted(&words), root))
         }
         // Once more without the wrapper: the words are then those that the user would get.
         (Err(words_of_wrapper), None) => {
-            let mut output = program.run(folder, &build.trust).await?.map_err(|words| refusal(folder, &words))?;
-            let words = Quoted::by_kustomize(folder).redacted(&words_of_wrapper);
+            let mut output = program.run(folder, &build.trust).await?.map_err(|words| refusal(folder, &words, root))?;
+            let words = Quoted::by_kustomize(folder, root).redacted(&words_of_wrapper);
             output.warnings.push(format!("kustomize does not tell where objects come from: {words}"));
             Ok((output, wrapper.folder.clone()))
         }
@@ -120,12 +124,12 @@ pub(in crate::manifest) async fn render(
 }
 
 /// A mistake in the manifests, unless they may build where they are deployed.
-fn refusal(folder: &Path, words: &str) -> ManifestError {
-    let path = files::kustomization_in(folder).unwrap_or_else(|| folder.to_owned());
+fn refusal(folder: &Path, words: &str, root: &Root) -> ManifestError {
+    let path = files::kustomization_in(folder, root).unwrap_or_else(|| folder.to_owned());
     let has = |signs: &[&str]| signs.iter().any(|sign| words.contains(sign));
     let missing = words.rsplit_once("evalsymlink failure on '").and_then(|(_, rest)| rest.split('\'').next()).map(Path::new);
     let missing = missing.filter(|file| file.is_absolute() && !file.exists());
-    let (quoted, place) = (Quoted::by_kustomize(folder), Place::of_file(files::normal(&path)));
+    let (quoted, place) = (Quoted::by_kustomize(folder, root), Place::of_file(files::normal(&path)));
     let remedy = match missing {
         _ if has(&["git fetch", "git cmd", "'git' program", "Get \"http", "HTTP Error", program::TIMED_OUT]) => {
             "check the network and your login"
@@ -133,8 +137,9 @@ fn refusal(folder: &Path, words: &str) -> ManifestError {
         _ if has(&["external plugin", "plugin root", "security;"]) => "build it with your own options and test the output",
         // A patch that is no YAML is taken for the name of a file.
         Some(file) if !file.to_string_lossy().contains(['\n', ':']) => {
-            let lacks = quoted.redacted(&format!("it needs {}: no such file or directory", files::relative(&real(folder), file).display()));
-            return if is_left_out(folder, file) {
+            let lacks =
+                quoted.redacted(&format!("it needs {}: no such file or directory", files::relative(&root.real(folder), file).display()));
+            return if is_left_out(folder, file, root) {
                 ManifestError::Release { place, words: format!("{lacks}; git ignores that file, so create it first") }
             } else {
                 ManifestError::Kustomize { path, words: format!("{lacks}; create it, or correct the entry that names it") }
@@ -187,7 +192,7 @@ impl Wrapper {
         let wrapper = Self { folder };
         let mut metadata = vec![json!("originAnnotations")];
         // Only the outermost kustomization's buildMetadata counts, so the user's own is handed on.
-        if let Ok(Some(kustomization)) = Kustomization::read(target) {
+        if let Ok(Some(kustomization)) = Kustomization::read(target, Root::CURRENT) {
             let given = list(&kustomization.object.json, "/buildMetadata").iter();
             metadata.extend(given.filter(|word| **word == "managedByLabel").cloned());
         }

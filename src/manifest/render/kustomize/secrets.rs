@@ -24,7 +24,7 @@ pub(in crate::manifest) struct Lacking {
     generator: Option<String>,
 }
 
-pub(in crate::manifest) fn lacking(Kustomization { folder, object }: &Kustomization) -> Vec<Lacking> {
+pub(in crate::manifest) fn lacking(Kustomization { folder, object, root }: &Kustomization) -> Vec<Lacking> {
     let mut entries = Vec::new();
     for (field, key) in [("/resources", ""), ("/patchesStrategicMerge", ""), ("/patches", "/path")] {
         entries.extend(object.items_at(field).map(|(at, entry)| (at, text(entry, key), None)).filter(|(_, name, _)| names_secrets(name)));
@@ -43,7 +43,7 @@ pub(in crate::manifest) fn lacking(Kustomization { folder, object }: &Kustomizat
     entries.retain(|(_, name, _)| !name.is_empty() && !name.contains([':', '\n']) && !name.starts_with("github.com"));
     let lacking = |(at, name, generator): (String, &str, Option<String>)| {
         let file = files::normal(&folder.join(name));
-        is_left_out(folder, &file).then(|| Lacking { name: name.to_owned(), file, place: object.place_of(&at), at, generator })
+        is_left_out(folder, &file, root).then(|| Lacking { name: name.to_owned(), file, place: object.place_of(&at), at, generator })
     };
     entries.into_iter().filter_map(lacking).collect()
 }

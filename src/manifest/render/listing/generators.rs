@@ -1,10 +1,13 @@
 //! Makes the ConfigMaps that a kustomization generates from files, if their names get no hash.
 
 use super::{has_only, metadata};
-use crate::manifest::{
-    Object, Place,
-    object::{files, guard::real, pointer},
-    render::kustomization::Kustomization,
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{
+        Object, Place,
+        object::{files, pointer},
+        render::kustomization::Kustomization,
+    },
 };
 use serde_json::json;
 use std::{fs, path::Path};
@@ -21,7 +24,7 @@ pub(super) fn config_maps(kustomization: &Kustomization) -> Option<Vec<Object>> 
             object.places.insert("/metadata/name".to_owned(), written.place_of(&format!("{at}/name")));
             apply_options(written, &at, &mut object)?;
             for file in entry["files"].as_array().filter(|files| !files.is_empty())? {
-                add_file(&kustomization.folder, file.as_str()?, &mut object)?;
+                add_file(&kustomization.folder, file.as_str()?, &mut object, &kustomization.root)?;
             }
             Some(object)
         })
@@ -45,15 +48,15 @@ fn apply_options(written: &Object, entry: &str, object: &mut Object) -> Option<(
 }
 
 /// `entry` is `PATH` or `KEY=PATH`.
-fn add_file(folder: &Path, entry: &str, object: &mut Object) -> Option<()> {
+fn add_file(folder: &Path, entry: &str, object: &mut Object, root: &Root) -> Option<()> {
     let (key, way) = entry.split_once('=').unwrap_or((entry.rsplit('/').next()?, entry));
     let (at, path) = (pointer::join("/data", key), files::normal(&folder.join(way)));
     let is_key = key.starts_with(char::is_alphabetic) && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-    if !is_key || way.contains('=') || way.contains("..") || object.at(&at).is_some() || !real(&path).starts_with(real(folder)) {
+    if !is_key || way.contains('=') || way.contains("..") || object.at(&at).is_some() || !root.real(&path).starts_with(root.real(folder)) {
         return None;
     }
     // Kustomize takes the bytes as they are, in any encoding.
-    let text = files::read_text(&path).ok().filter(|text| fs::read(&path).is_ok_and(|bytes| bytes == text.as_bytes()))?;
+    let text = files::read_text(&path, root).ok().filter(|text| fs::read(path.under(root)).is_ok_and(|bytes| bytes == text.as_bytes()))?;
     pointer::set(&mut object.json, &at, text.into());
     object.places.insert(at, Place::of_file(path));
     Some(())

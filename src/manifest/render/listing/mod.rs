@@ -12,13 +12,11 @@ use super::{
     kustomize::Build,
     release::may_declare,
 };
-use crate::manifest::{
-    ManifestSet, Object, Workload, is_built_in,
-    object::{
-        files,
-        guard::{Guard, real},
-        json::list,
-        pointer,
+use crate::{
+    base::root::Root,
+    manifest::{
+        ManifestSet, Object, Workload, is_built_in,
+        object::{files, guard::Guard, json::list, pointer},
     },
 };
 use serde_json::Value;
@@ -46,16 +44,16 @@ const INTERPRETED: [&str; 3] = ["config.kubernetes.io/", "kustomize.config.k8s.i
 
 /// The objects that kustomize would build; `None` if it is needed for that.
 pub(in crate::manifest) fn read(build: &Build) -> Option<ManifestSet> {
-    let mut objects = of_folder(&build.folder, build.edited.as_ref(), false, &Guard::default())?;
+    let mut objects = of_folder(&build.folder, build.edited.as_ref(), false, &Guard::default(), build.trust.root())?;
     objects.iter().find(|object| may_declare(object.api_version()))?;
     objects.iter_mut().for_each(|object| object.json.sort_all_objects());
     objects.sort_by_cached_key(|object| (object.kind() != "Namespace", object.group().to_owned(), object.key()));
     Some(ManifestSet { objects, remarks: Vec::new() })
 }
 
-fn of_folder(folder: &Path, edited: Option<&Kustomization>, is_component: bool, above: &Guard) -> Option<Vec<Object>> {
-    let root = real(folder);
-    let (guard, own) = (above.follow(&root).ok()?, Kustomization::read_unless(folder, edited).ok()??);
+fn of_folder(folder: &Path, edited: Option<&Kustomization>, is_component: bool, above: &Guard, root: &Root) -> Option<Vec<Object>> {
+    let whole = root.real(folder);
+    let (guard, own) = (above.follow(&whole).ok()?, Kustomization::read_unless(folder, edited, root).ok()??);
     let kustomization = &own.object;
     if !only_lists(kustomization, is_component) {
         return None;
@@ -64,11 +62,11 @@ fn of_folder(folder: &Path, edited: Option<&Kustomization>, is_component: bool, 
     for field in RESOURCES {
         for way in list(&kustomization.json, field) {
             let way = Path::new(way.as_str()?);
-            let (path, target) = (files::normal(&folder.join(way)), root.join(way).canonicalize().ok()?);
+            let (path, target) = (files::normal(&folder.join(way)), whole.join(way).canonicalize().ok()?);
             objects.append(&mut match () {
-                () if way.is_absolute() || real(&path) != target || root.starts_with(&target) => None,
-                () if target.is_dir() => of_folder(&path, None, field == "/components", &guard),
-                () if field == "/resources" && target.starts_with(&root) => of_file(&path),
+                () if way.is_absolute() || root.real(&path) != target || whole.starts_with(&target) => None,
+                () if target.is_dir() => of_folder(&path, None, field == "/components", &guard, root),
+                () if field == "/resources" && target.starts_with(&whole) => of_file(&path, root),
                 () => None,
             }?);
         }
@@ -107,8 +105,8 @@ fn has_only(value: &Value, known: &[&str]) -> bool {
     value.as_object().is_some_and(|fields| fields.keys().all(|field| known.contains(&field.as_str())))
 }
 
-fn of_file(file: &Path) -> Option<Vec<Object>> {
-    let text = files::read_text(file).ok().filter(|text| !INTERPRETED.iter().any(|word| text.contains(word)))?;
+fn of_file(file: &Path, root: &Root) -> Option<Vec<Object>> {
+    let text = files::read_text(file, root).ok().filter(|text| !INTERPRETED.iter().any(|word| text.contains(word)))?;
     let mut set = ManifestSet::default();
     set.read_in(&text, file).ok()?;
     let are_texts = |map: &Value| map.as_object().is_some_and(|map| !map.is_empty() && map.values().all(Value::is_string));

@@ -1,15 +1,18 @@
 //! Follows the declarations of a set: into folders, into charts, and on to what those declare.
 
 use super::Loader;
-use crate::manifest::{
-    Index, ManifestError, ManifestSet, Object, Releases, Roles,
-    object::{
-        files,
-        guard::{Guard, Refused, real},
-    },
-    render::{
-        release::{Declared, Folder, Installs, Tool, files_with_variables, may_declare},
-        sources::{declared, declared_below},
+use crate::{
+    base::root::Under as _,
+    manifest::{
+        Index, ManifestError, ManifestSet, Object, Releases, Roles,
+        object::{
+            files,
+            guard::{Guard, Refused},
+        },
+        render::{
+            release::{Declared, Folder, Installs, Tool, files_with_variables, may_declare},
+            sources::{declared, declared_below},
+        },
     },
 };
 use futures::{StreamExt as _, future::BoxFuture, stream};
@@ -32,7 +35,7 @@ impl Loader {
     fn read_folder(mut self, folder: &Folder) -> BoxFuture<'_, Loaded> {
         Box::pin(async move {
             let mut plan = folder.plan()?;
-            if folder.overlay.is_empty() && files::kustomization_in(&folder.path).is_none() {
+            if folder.overlay.is_empty() && files::kustomization_in(&folder.path, self.options.root()).is_none() {
                 let part = |path: &Path| Folder { path: files::normal(path), ..folder.clone() };
                 let skipped = plan.kustomizations.extract_if(.., |path| !part(path).may_lead_to_redis());
                 self.releases.skipped.extend(skipped.map(|path| part(&path)));
@@ -89,7 +92,7 @@ impl Loader {
         let of_charts = declared.iter().filter(|declared| matches!(declared.installs, Ok(Installs::Chart(_))));
         let mut used: BTreeSet<PathBuf> = of_charts.flat_map(Declared::paths).collect();
         self.releases.used.extend(used.iter().cloned());
-        used.retain(|path| path.is_dir());
+        used.retain(|path| path.under(self.options.root()).is_dir());
         let mut open: Vec<&Declared> =
             declared.iter().filter(|declared| declared.is_selected(self.is_selected, &self.options.charts)).collect();
         let mut installed = self.follow_folders(&mut open, &set.objects, &mut used).await?;
@@ -146,7 +149,7 @@ impl Loader {
             // The first set may be a whole tree, with the plain files of folders at any depth.
             if !self.is_selected {
                 open.retain(|other| !self.releases.followed.contains(&*other.place.file));
-                used.extend(self.releases.followed.iter().filter(|path| path.is_file()).cloned());
+                used.extend(self.releases.followed.iter().filter(|path| path.under(self.options.root()).is_file()).cloned());
             }
         }
         Ok(installed)
@@ -161,7 +164,7 @@ impl Loader {
             return Ok(None);
         }
         // A release may apply a folder that leads to it. If it changes the objects, they are read once more.
-        let followed = match self.guard.follow(real(&folder.path)) {
+        let followed = match self.guard.follow(self.options.root().real(&folder.path)) {
             Err(Refused::Cycle) if folder.changes_objects() => self.guard.follow(folder.identity()),
             followed => followed,
         };

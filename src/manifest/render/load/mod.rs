@@ -13,13 +13,14 @@ use super::{
     sources::declared,
 };
 use crate::{
-    base::{products::mentions_redis, trust::Trust},
+    base::{
+        products::mentions_redis,
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
-        object::{
-            files,
-            guard::{Guard, real},
-        },
+        object::{files, guard::Guard},
         redis::{concern::has_redis_below, untested},
     },
 };
@@ -71,22 +72,25 @@ impl ManifestSet {
     /// The same without [`untested::unknown_servers`], for a caller that reads the roles anyway.
     pub(crate) async fn load_without_roles(path: &Path, options: &LoadOptions) -> Result<(Self, Releases), ManifestError> {
         let given = path.to_owned();
-        if compose::is_compose_file(path) {
+        if compose::is_compose_file(path, options.root()) {
             let trust = options.trust.clone();
-            return blocking(path, move || Self::of_compose(&compose::files_of(&given), String::new(), &trust)).await;
+            return blocking(path, move || Self::of_compose(&compose::files_of(&given, trust.root()), String::new(), &trust)).await;
         }
         let mut loader = Loader::new(options);
-        let set = match Release::named(path, &options.charts) {
+        let set = match Release::named(path, &options.charts, options.root()) {
             Some(release) => {
                 let mut set = loader
                     .releases
                     .install(&release, options)
                     .await
-                    .map_err(|words| ManifestError::Release { place: release.place(), words })?;
+                    .map_err(|words| ManifestError::Release { place: release.place(options.root()), words })?;
                 loader.follow_charts(0, &mut set).await?;
                 set
             }
-            None => loader.read(path, blocking(path, move || plan(&given)).await?, None).await?,
+            None => {
+                let root = options.root().clone();
+                loader.read(path, blocking(path, move || plan(&given, &root)).await?, None).await?
+            }
         };
         loader.finish(path, set).await
     }
@@ -145,7 +149,7 @@ impl Loader {
         }
         let why: Vec<String> = set.remarks.iter().take(3).map(|(place, words)| format!("{place}: {words}")).collect();
         let why = if why.is_empty() { String::new() } else { format!(": {}", why.join("; ")) };
-        match compose::files_of(path) {
+        match compose::files_of(path, self.options.root()) {
             files if files.is_empty() => Err(ManifestError::Empty { path: path.to_owned(), why }),
             files => ManifestSet::of_compose(&files, why, &self.options.trust),
         }
@@ -156,9 +160,9 @@ impl Loader {
         let all = plan.kustomizations.iter().chain(&plan.files).filter(|_| folder.is_some());
         self.releases.followed.extend(all.map(|path| files::normal(path)).chain(folder.into_iter().flat_map(Folder::components)));
         if folder.is_none() {
-            self.guard = self.guard.follow(real(path)).map_err(|refused| refused.at(Place::of_file(path)))?;
+            self.guard = self.guard.follow(self.options.root().real(path)).map_err(|refused| refused.at(Place::of_file(path)))?;
         }
-        let (helmfiles, charts) = (helmfiles_in(path, &plan.files), plan.charts.clone());
+        let (helmfiles, charts) = (helmfiles_in(path, &plan.files, self.options.root()), plan.charts.clone());
         let (mut set, plain) = self.build(path, plan, folder).await?;
         let count = set.objects.len();
         set.append(plain);
@@ -190,12 +194,16 @@ impl Loader {
             return Ok((self.kustomize(path, Build { edited: Some(edited), ..build(path) }).await?, ManifestSet::default()));
         }
         let (Plan { mut kustomizations, files: plain, parsed, .. }, given) = (plan, path.to_owned());
-        let (plain, mut built) = (blocking(path, move || read_files(&given, &plain, parsed)).await?, ManifestSet::default());
+        let root = trust.root().clone();
+        let (plain, mut built) = (blocking(path, move || read_files(&given, &plain, parsed, &root)).await?, ManifestSet::default());
         if folder.is_none() && !kustomizations.is_empty() {
             // A kustomization that a file beside it declares is built as that says.
             for applied in declared(&plain.objects, &[], &self.options).iter().filter_map(Declared::folder) {
                 let of_it = applied.plan()?.kustomizations;
-                kustomizations.retain(|own| !of_it.iter().any(|other| real(other) == real(own)) || !applied.differs_from_files());
+                kustomizations.retain(|own| {
+                    !of_it.iter().any(|other| self.options.root().real(other) == self.options.root().real(own))
+                        || !applied.differs_from_files()
+                });
             }
         }
         for kustomization in kustomizations {
@@ -209,7 +217,11 @@ impl Loader {
         let release = Release::of_folder(chart, &self.options.charts);
         let words = match self.releases.install(&release, &self.options).await {
             Ok(mut set) => {
-                let unused: Vec<_> = files::walk(chart)?.files.into_iter().filter(|file| chart_of_values(file) == Some(chart)).collect();
+                let unused: Vec<_> = files::walk(chart, self.options.root())?
+                    .files
+                    .into_iter()
+                    .filter(|file| chart_of_values(file, self.options.root()) == Some(chart))
+                    .collect();
                 if let Some(file) = unused.first().filter(|_| self.options.charts.values.is_empty()) {
                     set.remark(Place::of_file(files::normal(file)), "the chart ran with its default values; name this file to test it");
                 }
@@ -217,15 +229,15 @@ impl Loader {
             }
             Err(words) => words,
         };
-        let (place, subject) = (release.place(), format!("chart {}", files::normal(chart).display()));
-        let error = match helm::first_template(chart)?.filter(|_| which::which("helm").is_err()) {
+        let (place, subject) = (release.place(self.options.root()), format!("chart {}", files::normal(chart).display()));
+        let error = match helm::first_template(chart, self.options.root())?.filter(|_| which::which("helm").is_err()) {
             Some(place) => ManifestError::Chart { place, chart: files::normal(chart) },
             None => ManifestError::Release { place: place.clone(), words: words.clone() },
         };
         let mut set = ManifestSet::default();
         set.remark(Place::of_file(files::normal(chart)), format!("this chart is left out: {error}"));
         let untested = || Untested { needs_operator: false, subject, place, fingerprint: words.clone(), reason: words };
-        self.releases.untested.extend(has_redis_below(chart).then(untested));
+        self.releases.untested.extend(has_redis_below(chart, self.options.root()).then(untested));
         self.refused.get_or_insert(error);
         Ok(set)
     }
@@ -248,14 +260,14 @@ impl Loader {
             let first = self.releases.untested.get(untested).or(self.releases.left_out.get(left_out));
             failed = failed.or(first.map(|first| (first.place.clone(), first.reason.clone())));
             remarks.append(&mut set.remarks);
-            let whole = Path::new(".").join(&kustomization.folder).canonicalize();
+            let whole = Path::new(".").join(&kustomization.folder).under(self.options.root()).canonicalize();
             charts.insert(whole.map_err(|cause| ManifestError::Unreadable { path: folder.clone(), cause })?, set);
         }
         let failed = failed.map(|(place, words)| ManifestError::Release { place, words });
         // A patch for a chart that is missing fails too.
         let rendered = kustomize::render(&build, &charts).await;
         let (output, rendered_in) = match rendered
-            .or_else(|error| super::prerendered::find(folder).filter(|_| build.edited.is_none()).ok_or(error))
+            .or_else(|error| super::prerendered::find(folder, self.options.root()).filter(|_| build.edited.is_none()).ok_or(error))
         {
             Ok(rendered) => rendered,
             Err(ManifestError::Kustomize { words, .. }) if failed.is_none() && build.lacks_secrets => {
@@ -268,7 +280,7 @@ impl Loader {
         let of_redis = lacking.iter().find(|one| mentions_redis(&one.name)).map(|one| (one.place.clone(), one.name.clone()));
         for one in lacking {
             remarks.push((one.place.clone(), format!("{} {}", one.name, ignore::LEFT_OUT)));
-            self.releases.referred.extend(ignore::gitignores(&one.file));
+            self.releases.referred.extend(ignore::gitignores(&one.file, self.options.root()));
             self.releases.stand_ins.insert(format!("the file {}", one.name), one.place);
         }
         self.refused = self.refused.take().or(failed);
@@ -283,19 +295,24 @@ impl Loader {
     }
 }
 
-fn read_files(given: &Path, plain: &[PathBuf], mut parsed: BTreeMap<PathBuf, ManifestSet>) -> Result<ManifestSet, ManifestError> {
+fn read_files(
+    given: &Path,
+    plain: &[PathBuf],
+    mut parsed: BTreeMap<PathBuf, ManifestSet>,
+    root: &Root,
+) -> Result<ManifestSet, ManifestError> {
     let (mut set, mut skipped) = (ManifestSet::default(), Vec::new());
     let plain: Vec<&PathBuf> = plain.iter().filter(|file| !is_helmfile(file)).collect();
     let read = |file: &&PathBuf| {
         let mut set = ManifestSet::default();
         if !parsed.contains_key(*file) {
-            set.read_in(&files::read_text(file)?, &files::normal(file))?;
+            set.read_in(&files::read_text(file, root)?, &files::normal(file))?;
         }
         Ok(set)
     };
     for (&file, read) in plain.iter().zip(files::on_all_cores(&plain, read)) {
         let read = parsed.remove(file).map_or(read, Ok::<_, ManifestError>)?;
-        if !read.objects.is_empty() && given.is_dir() && file.parent().map(files::normal) != Some(files::normal(given)) {
+        if !read.objects.is_empty() && given.under(root).is_dir() && file.parent().map(files::normal) != Some(files::normal(given)) {
             skipped.push(file);
         }
         set.append(read);

@@ -6,7 +6,10 @@ use super::{
     variables::Variables,
 };
 use crate::{
-    base::trust::Trust,
+    base::{
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         Object,
         object::{
@@ -28,7 +31,7 @@ pub(super) fn read(application: &Object, trust: &Trust) -> Vec<Declared> {
     }
     sources.retain(|(_, source)| has(source, "/chart") || has(source, "/path"));
     let declared = |(at, source): (String, &Value)| {
-        let (mut merged, files) = (application.clone(), override_files(application, source));
+        let (mut merged, files) = (application.clone(), override_files(application, source, trust.root()));
         let installs = files.iter().try_for_each(|file| merge_override(&mut merged, &at, file, trust));
         let installs = installs.and_then(|()| self::installs(&merged, &at, merged.at(&at).unwrap_or(source), trust));
         let mut declared = Declared::new(application.kind(), application.name(), &merged, &at, installs, trust);
@@ -39,14 +42,14 @@ pub(super) fn read(application: &Object, trust: &Trust) -> Vec<Declared> {
 }
 
 /// The files in a source's folder that change its options.
-fn override_files(application: &Object, source: &Value) -> Vec<PathBuf> {
-    let folder = source["path"].as_str().and_then(|name| repository::path(&application.place.file, name));
+fn override_files(application: &Object, source: &Value, root: &Root) -> Vec<PathBuf> {
+    let folder = source["path"].as_str().and_then(|name| repository::path(&application.place.file, name, root));
     let names = [".argocd-source.yaml".to_owned(), format!(".argocd-source-{}.yaml", application.name())];
-    names.iter().filter_map(|name| Some(folder.as_ref()?.join(name))).filter(|file| file.is_file()).collect()
+    names.iter().filter_map(|name| Some(folder.as_ref()?.join(name))).filter(|file| file.under(root).is_file()).collect()
 }
 
 fn merge_override(application: &mut Object, at: &str, file: &Path, trust: &Trust) -> Result<(), String> {
-    let options = values::read(&values::admitted(file.to_owned(), trust)?)?;
+    let options = values::read(&values::admitted(file.to_owned(), trust)?, trust.root())?;
     for field in ["/helm", "/kustomize", "/directory", "/plugin"] {
         application.merge_field(&format!("{at}{field}"), &options, field);
     }
@@ -65,7 +68,7 @@ fn folder(
         ["patches", "components", "images", "replicas", "namespace", "namePrefix", "nameSuffix", "commonLabels", "commonAnnotations"];
     let (options, mut overlay) = (&source["kustomize"], Overlay::of(application, &format!("{at}/kustomize"), &fields));
     if !overlay.is_empty() {
-        let own = Kustomization::read(&path).map_err(|error| error.to_string())?;
+        let own = Kustomization::read(&path, trust.root()).map_err(|error| error.to_string())?;
         let own = own.ok_or("its field kustomize needs a valid kustomization.yaml in its path; add one, or remove the field")?;
         overlay.entries_mut("images").into_iter().flatten().for_each(|entry| *entry = image(text(entry, ""), &own));
     }
@@ -104,14 +107,14 @@ fn image(argument: &str, own: &Kustomization) -> Value {
 }
 
 /// Whether a source names the root of another repository. `path: .` exists in every tree, so it must hold what the source renders.
-pub(super) fn means_another_root(source: &Value, folder: &Path) -> bool {
+pub(super) fn means_another_root(source: &Value, folder: &Path, root: &Root) -> bool {
     let is_root = source["path"].as_str().is_some_and(|path| path.trim_matches(['.', '/']).is_empty());
-    let lacks_kustomization = || has(source, "/kustomize") && files::kustomization_in(folder).is_none();
-    is_root && (lacks_kustomization() || has(source, "/helm") && !folder.join("Chart.yaml").is_file())
+    let lacks_kustomization = || has(source, "/kustomize") && files::kustomization_in(folder, root).is_none();
+    is_root && (lacks_kustomization() || has(source, "/helm") && !folder.join("Chart.yaml").under(root).is_file())
 }
 
 fn in_tree(application: &Object, name: &str, trust: &Trust) -> Result<PathBuf, String> {
-    let path = repository::path(&application.place.file, name);
+    let path = repository::path(&application.place.file, name, trust.root());
     values::admitted(path.ok_or_else(|| format!("{name} is not in this repository; test it where it is"))?, trust)
 }
 
@@ -128,6 +131,7 @@ fn check_reference(application: &Object, reference: &str, source: &Value) -> Res
 }
 
 fn installs(application: &Object, at: &str, source: &Value, trust: &Trust) -> Result<Installs, String> {
+    let root = trust.root();
     if let Some(field) = ["/plugin", "/helm/fileParameters"].into_iter().find(|field| has(source, field)) {
         return Err(format!("its field {} is not applied here; {RENDER_IT}", &field[1..]));
     }
@@ -142,8 +146,8 @@ fn installs(application: &Object, at: &str, source: &Value, trust: &Trust) -> Re
             let path = in_tree(application, text(source, "/path"), trust)?;
             // Unless options name the tool, a kustomization wins over a chart.
             let has_options = |tool: &str| source[tool].as_object().is_some_and(|options| !options.is_empty());
-            let is_kustomization = has_options("kustomize") || !has_options("helm") && files::kustomization_in(&path).is_some();
-            if is_kustomization || !path.join("Chart.yaml").is_file() {
+            let is_kustomization = has_options("kustomize") || !has_options("helm") && files::kustomization_in(&path, root).is_some();
+            if is_kustomization || !path.join("Chart.yaml").under(root).is_file() {
                 return folder(application, at, source, path, namespace, trust).map(Installs::Manifests);
             }
             Source::Local(path)
@@ -166,7 +170,7 @@ fn installs(application: &Object, at: &str, source: &Value, trust: &Trust) -> Re
                 continue;
             }
         };
-        if helm["ignoreMissingValueFiles"] != true || file.as_deref().is_ok_and(Path::is_file) {
+        if helm["ignoreMissingValueFiles"] != true || file.as_deref().is_ok_and(|file| file.under(root).is_file()) {
             values.push(Values::File(file?));
         }
     }

@@ -1,13 +1,16 @@
 //! A chart with its dependencies: its files for reading, and a folder for Helm that leaves the user's untouched.
 
 use super::{Remote, Source, revision::Revision, values};
-use crate::manifest::{
-    LoadOptions, Object, Place,
-    object::{
-        files,
-        guard::{Cost, Guard, Refused, real},
-        json::{list, text},
-        pointer, yaml,
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{
+        LoadOptions, Object, Place,
+        object::{
+            files,
+            guard::{Cost, Guard, Refused},
+            json::{list, text},
+            pointer, yaml,
+        },
     },
 };
 use flate2::read::GzDecoder;
@@ -64,11 +67,11 @@ fn local_dependencies(chart: &Path, about: &Value) -> Vec<PathBuf> {
 }
 
 /// A chart and the folders that it depends on.
-pub(super) fn folders(chart: &Path) -> Vec<PathBuf> {
+pub(super) fn folders(chart: &Path, root: &Root) -> Vec<PathBuf> {
     let (mut all, mut open, guard) = (Vec::new(), vec![files::normal(chart)], Guard::default());
     while let Some(chart) = open.pop() {
-        if guard.is_first_visit(real(&chart)) {
-            let about = values::read(&chart.join("Chart.yaml")).map(|about| about.json).unwrap_or_default();
+        if guard.is_first_visit(root.real(&chart)) {
+            let about = values::read(&chart.join("Chart.yaml"), root).map(|about| about.json).unwrap_or_default();
             open.extend(local_dependencies(&chart, &about));
         }
         all.push(chart);
@@ -103,17 +106,17 @@ fn unpack(name: &Path, packed: impl io::Read, guard: &Guard) -> io::Result<Files
 }
 
 /// The files of a chart's folder that describe it or hold templates and values.
-fn read_folder(chart: &Path, guard: &Guard) -> io::Result<Files> {
+fn read_folder(chart: &Path, guard: &Guard, root: &Root) -> io::Result<Files> {
     let (mut files, mut folders) = (Files::new(), vec![(PathBuf::new(), guard.clone())]);
     while let Some((folder, guard)) = folders.pop() {
-        for entry in fs::read_dir(Path::new(".").join(chart).join(&folder))? {
+        for entry in fs::read_dir(Path::new(".").join(chart).join(&folder).under(root))? {
             let name = folder.join(entry?.file_name());
             let (path, is_needed) = (chart.join(&name), name.starts_with("templates") || name.starts_with("charts"));
-            if path.is_dir() && is_needed {
-                folders.push((name, guard.follow(real(&path)).map_err(|refused| refusal(&path, refused))?));
-            } else if path.is_file() && (is_needed || files::is_manifest_name(&name) || name == Path::new("Chart.lock")) {
-                spend(&guard, &path, path.metadata()?.len())?;
-                files.insert(name, fs::read(path)?);
+            if path.under(root).is_dir() && is_needed {
+                folders.push((name, guard.follow(root.real(&path)).map_err(|refused| refusal(&path, refused))?));
+            } else if path.under(root).is_file() && (is_needed || files::is_manifest_name(&name) || name == Path::new("Chart.lock")) {
+                spend(&guard, &path, path.under(root).metadata()?.len())?;
+                files.insert(name, fs::read(path.under(root))?);
             }
         }
     }
@@ -190,20 +193,23 @@ impl Chart {
     }
 
     async fn load_nested(source: &Source, above: &Guard, options: &LoadOptions) -> Result<Self, String> {
+        let root = options.root();
         let (path, shown) = match source {
             Source::Local(path) => (path.clone(), files::normal(path)),
-            Source::Remote(remote) => (remote.fetch(options).await?, remote.name.clone().into()),
+            Source::Remote(remote) => {
+                (absolute(&remote.fetch(options).await?).map_err(|error| error.to_string())?, remote.name.clone().into())
+            }
         };
-        let guard = &above.follow(real(&path)).map_err(|refused| refusal(&shown.join("Chart.yaml"), refused).to_string())?;
-        let files = if path.is_file() {
-            fs::File::open(&path).and_then(|archive| unpack(&shown, archive, guard))
+        let guard = &above.follow(root.real(&path)).map_err(|refused| refusal(&shown.join("Chart.yaml"), refused).to_string())?;
+        let files = if path.under(root).is_file() {
+            fs::File::open(path.under(root)).and_then(|archive| unpack(&shown, archive, guard))
         } else {
-            read_folder(&path, guard)
+            read_folder(&path, guard, root)
         };
         let chart = files.and_then(|files| Self::of_files(files, &shown, guard));
         let mut chart = chart.map_err(|error| format!("the chart {} cannot be read: {error}", shown.display()))?;
         let locked = chart.values(Path::new("Chart.lock")).map(|lock| lock.json).unwrap_or_default();
-        for dependency in list(&chart.about.clone(), "/dependencies").iter().filter(|_| !path.is_file()) {
+        for dependency in list(&chart.about.clone(), "/dependencies").iter().filter(|_| !path.under(root).is_file()) {
             let (name, repository) = (text(dependency, "/name"), text(dependency, "/repository"));
             if repository.is_empty() || chart.subcharts.iter().any(|known| known.name() == name) {
                 continue;
@@ -218,7 +224,7 @@ impl Chart {
                 remote.repository = repository.trim_start_matches('@').trim_start_matches("alias:").into();
                 Source::Remote(remote)
             };
-            chart.subcharts.push(if matches!(&source, Source::Local(folder) if folder.exists()) {
+            chart.subcharts.push(if matches!(&source, Source::Local(folder) if folder.under(root).exists()) {
                 Self::load_boxed(&source, guard, options).await?
             } else {
                 let about = json!({"apiVersion": "v2", "name": name, "version": "0.0.0"}).to_string().into_bytes();
@@ -226,7 +232,7 @@ impl Chart {
                 Self { pending: Some(source), ..empty.map_err(|error| error.to_string())? }
             });
         }
-        Ok(Self { path: Some(path), ..chart })
+        Ok(Self { path: Some(Path::new(".").join(path).under(root)), ..chart })
     }
 
     fn of_files(all: Files, shown: &Path, above: &Guard) -> io::Result<Self> {

@@ -5,7 +5,11 @@ use super::{
     values::{RENDER_IT, Values},
 };
 use crate::{
-    base::{products::mentions_redis, trust::Trust},
+    base::{
+        products::mentions_redis,
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         LoadOptions, Object, Place,
         object::{files, json, meaning::meaning},
@@ -55,6 +59,7 @@ pub(in crate::manifest) struct Declared {
     pub(super) referred: Vec<PathBuf>,
     /// What it installs, or why that cannot be worked out.
     pub(in crate::manifest) installs: Result<Installs, String>,
+    pub(super) root: Root,
 }
 
 #[derive(Debug)]
@@ -136,8 +141,8 @@ impl Declared {
             .cloned()
             .chain([format!("{at}/template/spec/source/path")]);
         let folders = folders
-            .filter_map(|field| repository::path(&object.place.file, object.str_at(&field)?))
-            .filter(|path| trust.is_inside(path) && !argo::means_another_root(&part, path));
+            .filter_map(|field| repository::path(&object.place.file, object.str_at(&field)?, trust.root()))
+            .filter(|path| trust.is_inside(path) && !argo::means_another_root(&part, path, trust.root()));
         let is_remote_redis =
             matches!(&installs, Ok(Installs::Chart(Release { source: Source::Remote(remote), .. })) if mentions_redis(&remote.name));
         Self {
@@ -148,11 +153,12 @@ impl Declared {
                 || is_remote_redis
                 || chart.is_some_and(|field| mentions_redis(json::text(&object.json, field)))
                 || !below_redis(&part).is_empty(),
-            owner: Owner::of(kind, name, object, installs.as_ref().ok()),
+            owner: Owner::of(kind, name, object, installs.as_ref().ok(), trust.root()),
             folders: folders.collect(),
             written: part.to_string(),
             referred: if installs.is_ok() { Vec::new() } else { values_files(&object.place.file, &part, trust) },
             installs,
+            root: trust.root().clone(),
         }
     }
 
@@ -168,7 +174,7 @@ impl Declared {
     /// The charts, values files and folders of the tree that it installs.
     pub(in crate::manifest) fn paths(&self) -> Vec<PathBuf> {
         match &self.installs {
-            Ok(Installs::Chart(release)) => release.paths().collect(),
+            Ok(Installs::Chart(release)) => release.paths(&self.root).collect(),
             Ok(Installs::Manifests(folder)) => folder.components().chain([folder.path.clone()]).collect(),
             Err(_) => Vec::new(),
         }
@@ -177,14 +183,15 @@ impl Declared {
     /// The files and folders that its chart and values are made from. A folder of manifests is a set of its own.
     pub(in crate::manifest) fn sources(&self) -> BTreeSet<PathBuf> {
         let paths = if matches!(self.installs, Ok(Installs::Chart(_))) { self.paths() } else { Vec::new() };
-        let paths =
-            paths.into_iter().flat_map(|path| if path.join("Chart.yaml").is_file() { helm::chart_files(&path) } else { vec![path] });
+        let paths = paths.into_iter().flat_map(|path| {
+            if path.join("Chart.yaml").under(&self.root).is_file() { helm::chart_files(&path, &self.root) } else { vec![path] }
+        });
         paths.chain(self.referred.iter().cloned()).map(|path| files::normal(&path)).collect()
     }
 
     /// The files of the objects that it refers to.
     pub(in crate::manifest) fn referred_files(&self) -> impl Iterator<Item = PathBuf> {
-        self.referred.iter().cloned().chain(self.paths()).filter(|path| path.is_file())
+        self.referred.iter().cloned().chain(self.paths()).filter(|path| path.under(&self.root).is_file())
     }
 
     pub(in crate::manifest) fn listed(&self, set: &[Object]) -> Listed {
@@ -192,16 +199,19 @@ impl Declared {
             // Values that stand in an object count by the fingerprint.
             Ok(Installs::Chart(release)) => {
                 let values = release.values.iter().filter(|values| !matches!(values, Values::Inline(_))).cloned().collect();
-                Release { values, ..Release::of(release.source.clone()) }.paths().collect()
+                Release { values, ..Release::of(release.source.clone()) }.paths(&self.root).collect()
             }
             Ok(Installs::Manifests(_)) => self.paths(),
             // A pattern may name a folder of applications, which are deployments of their own.
-            Err(_) => {
-                self.referred.iter().filter(|path| **path != *self.place.file && (path.is_file() || self.suggests_redis)).cloned().collect()
-            }
+            Err(_) => self
+                .referred
+                .iter()
+                .filter(|path| **path != *self.place.file && (path.under(&self.root).is_file() || self.suggests_redis))
+                .cloned()
+                .collect(),
         };
         let is_folder = self.folder().is_some();
-        let (mut files, folders): (Vec<_>, _) = paths.into_iter().partition(|path| path.is_file() && !is_folder);
+        let (mut files, folders): (Vec<_>, _) = paths.into_iter().partition(|path| path.under(&self.root).is_file() && !is_folder);
         files.extend(self.referred.iter().filter(|path| path.ends_with(SOURCE_IGNORE)).cloned());
         let (name, file, written) = (self.name.clone(), self.place.file.clone(), self.written.clone());
         let (subject, fingerprint, suggests_redis) = (self.subject(), self.fingerprint(set), self.suggests_redis);
@@ -222,7 +232,9 @@ impl Declared {
                             json.sort_all_objects();
                             text.push_str(&json.to_string());
                         }
-                        Values::File(file) => text.push_str(&String::from_utf8_lossy(&meaning(file).unwrap_or_default())),
+                        Values::File(file) => {
+                            text.push_str(&String::from_utf8_lossy(&meaning(&file.under(&self.root)).unwrap_or_default()))
+                        }
                         Values::OfChart(_) => {}
                     }
                 }
@@ -249,5 +261,5 @@ fn values_files(from: &Path, declaration: &serde_json::Value, trust: &Trust) -> 
         name.find(['{', '*']).map_or(Some(name), |pattern| Some(name[..pattern].rsplit_once('/')?.0))
     });
     let names = names.filter(|name| !name.trim_matches(['.', '/']).is_empty());
-    names.filter_map(|name| repository::path(from, name)).filter(|path| trust.is_inside(path)).collect()
+    names.filter_map(|name| repository::path(from, name, trust.root())).filter(|path| trust.is_inside(path)).collect()
 }

@@ -53,8 +53,8 @@ pub(super) fn read_kustomization(own: &Object, sets: &[&[Object]], options: &Loa
     let path = path_in_tree(own, &options.trust);
     let installs = path.clone().and_then(|path| folder(own, path, &options.trust, &mut find)).map(Installs::Manifests);
     let mut declared = Declared::new(own.kind(), own.name(), own, "/spec", installs, &options.trust);
-    let plain = path.iter().filter(|path| files::kustomization_in(path).is_none());
-    declared.referred.extend(plain.flat_map(|path| source_ignore::files_above(path)));
+    let plain = path.iter().filter(|path| files::kustomization_in(path, options.root()).is_none());
+    declared.referred.extend(plain.flat_map(|path| source_ignore::files_above(path, options.root())));
     declared.folders = path.into_iter().collect();
     declared.referred.append(&mut referred);
     declared.suggests_redis |= ["patches", "images"].iter().any(|field| mentions_redis(&own.json["spec"][field].to_string()));
@@ -70,9 +70,9 @@ fn path_in_tree(own: &Object, trust: &Trust) -> Result<PathBuf, String> {
     let is_meant = |path: &PathBuf| {
         !name.trim_matches(['.', '/']).is_empty()
             || own.str_at("/spec/sourceRef/name") == Some("flux-system")
-            || files::kustomization_in(path).is_some()
+            || files::kustomization_in(path, trust.root()).is_some()
     };
-    let path = repository::path(&own.place.file, name).filter(is_meant);
+    let path = repository::path(&own.place.file, name, trust.root()).filter(is_meant);
     values::admitted(path.ok_or_else(|| format!("its path `{name}` is not in this repository; correct it, or test it where it is"))?, trust)
 }
 
@@ -166,7 +166,7 @@ impl Reader<'_> {
         }
         self.find(reference)?.iter().try_for_each(check_revision)?;
         let in_tree = |name: &str| {
-            let path = repository::path(&self.release.place.file, name);
+            let path = repository::path(&self.release.place.file, name, self.options.root());
             values::admitted(
                 path.ok_or_else(|| format!("{name} is not in this repository; test the chart where it is"))?,
                 &self.options.trust,

@@ -2,7 +2,7 @@
 
 use super::{render::default_namespace, source_ignore::SourceIgnore, variables::Variables};
 use crate::{
-    base::{glob::Glob, products::mentions_redis, trust::Trust},
+    base::{glob::Glob, products::mentions_redis, root::Under as _, trust::Trust},
     manifest::{
         ManifestError, Object,
         object::{
@@ -68,29 +68,30 @@ impl Folder {
     /// Carries out `ignoreMissingComponents`.
     pub(super) fn drop_missing_components(&mut self) {
         if let Some(components) = self.overlay.entries_mut("components") {
-            components.retain(|way| self.path.join(text(way, "")).exists());
+            components.retain(|way| self.path.join(text(way, "")).under(self.trust.root()).exists());
         }
     }
 
     /// Without a kustomization, Flux takes the YAML files at any depth, and a subfolder that has one as a whole. It renders no chart.
     pub(in crate::manifest) fn plan(&self) -> Result<Plan, ManifestError> {
+        let root = self.trust.root();
         let path = Path::new(".").join(&self.path);
-        if files::kustomization_in(&path).is_some() {
+        if files::kustomization_in(&path, root).is_some() {
             return Ok(Plan { kustomizations: vec![path], ..Plan::default() });
-        } else if path.is_file() {
+        } else if path.under(root).is_file() {
             return Ok(Plan { files: vec![path], ..Plan::default() });
         }
-        let is_built = |folder: &Path| files::kustomization_in(folder).is_some() || folder.join("Chart.yaml").is_file();
+        let is_built = |folder: &Path| files::kustomization_in(folder, root).is_some() || folder.join("Chart.yaml").under(root).is_file();
         let filters = ["include", "exclude"].map(|field| self.filter(field));
-        let mut tree = files::walk_into(&path, |below, is_folder| {
+        let mut tree = files::walk_into(&path, root, |below, is_folder| {
             !is_of_tools(&below.file_name().unwrap_or_default().to_string_lossy())
                 && (is_folder || self.applies(below, &filters))
                 && !below.parent().is_some_and(is_built)
         })?;
-        let is_component = |folder: &Path| matches!(Kustomization::read(folder), Ok(Some(own)) if own.object.kind() == "Component");
+        let is_component = |folder: &Path| matches!(Kustomization::read(folder, root), Ok(Some(own)) if own.object.kind() == "Component");
         let mut source = SourceIgnore::default();
-        tree.kustomizations.retain(|folder| self.tool == Tool::Flux && !is_component(folder) && !source.ignores(folder));
-        tree.files.retain(|file| self.tool != Tool::Flux || !source.ignores(file));
+        tree.kustomizations.retain(|folder| self.tool == Tool::Flux && !is_component(folder) && !source.ignores(folder, root));
+        tree.files.retain(|file| self.tool != Tool::Flux || !source.ignores(file, root));
         Ok(Plan { kustomizations: tree.kustomizations, files: tree.files, ..Plan::default() })
     }
 
@@ -114,13 +115,20 @@ impl Folder {
         let folder = Path::new(".").join(&self.path);
         let mut kustomization = if self.overlay.is_empty() {
             None
-        } else if files::kustomization_in(&folder).is_some() {
-            Kustomization::read(&folder)?
+        } else if files::kustomization_in(&folder, self.trust.root()).is_some() {
+            Kustomization::read(&folder, self.trust.root())?
         } else {
-            let manifests = plan.files.iter().filter(|file| files::read_text(file).ok().is_none_or(|text| text.contains("apiVersion")));
+            let manifests = plan
+                .files
+                .iter()
+                .filter(|file| files::read_text(file, self.trust.root()).ok().is_none_or(|text| text.contains("apiVersion")));
             let ways: Vec<_> =
                 manifests.chain(&plan.kustomizations).map(|path| files::relative(&folder, path).display().to_string()).collect();
-            Some(Kustomization { folder, object: Object::made(json!({ "resources": ways }), self.overlay.0.place.clone()) })
+            Some(Kustomization {
+                folder,
+                root: self.trust.root().clone(),
+                object: Object::made(json!({ "resources": ways }), self.overlay.0.place.clone()),
+            })
         };
         if let Some(kustomization) = &mut kustomization {
             self.overlay.edit(kustomization);
@@ -136,19 +144,19 @@ impl Folder {
     pub(in crate::manifest) fn files(&self) -> BTreeSet<PathBuf> {
         let plan = self.plan().unwrap_or_default();
         let folders = plan.kustomizations.into_iter().chain(self.components().filter(|path| self.trust.is_inside(path)));
-        let kustomizations = folders.flat_map(|folder| Kustomization::read_all(&folder).unwrap_or_default());
+        let kustomizations = folders.flat_map(|folder| Kustomization::read_all(&folder, self.trust.root()).unwrap_or_default());
         let named = kustomizations.flat_map(|one| one.references().into_iter().chain([one.object.place.file.to_path_buf()]));
-        named.filter(|path| path.is_file()).chain(plan.files.iter().map(|file| files::normal(file))).collect()
+        named.filter(|path| path.under(self.trust.root()).is_file()).chain(plan.files.iter().map(|file| files::normal(file))).collect()
     }
 
     pub(in crate::manifest) fn has_text(&self, is_it: impl Fn(&str) -> bool) -> bool {
-        self.files().iter().any(|file| files::read_text(file).is_ok_and(|text| is_it(&text)))
+        self.files().iter().any(|file| files::read_text(file, self.trust.root()).is_ok_and(|text| is_it(&text)))
     }
 
     /// Whether building it may give a Redis. In doubt it may.
     pub(in crate::manifest) fn may_lead_to_redis(&self) -> bool {
-        may_lead_to_redis(&self.path)
-            || self.components().any(|component| !self.trust.is_inside(&component) || may_lead_to_redis(&component))
+        may_lead_to_redis(&self.path, self.trust.root())
+            || self.components().any(|component| !self.trust.is_inside(&component) || may_lead_to_redis(&component, self.trust.root()))
             || mentions_redis(&self.overlay.0.json.to_string())
             || self.variables.that_name_redis().any(|name| self.has_text(|text| text.contains(name)))
     }

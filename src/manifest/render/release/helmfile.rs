@@ -5,7 +5,11 @@ use super::{
     values::{self, Set, Values},
 };
 use crate::{
-    base::{products::mentions_redis, trust::Trust},
+    base::{
+        products::mentions_redis,
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         Object, Place,
         object::{
@@ -45,13 +49,13 @@ pub(in crate::manifest) fn is_helmfile(file: &Path) -> bool {
 }
 
 /// The helmfiles among the files of a folder, with the templated one that a walk passes over.
-pub(in crate::manifest) fn files_in(folder: &Path, files: &[PathBuf]) -> Vec<PathBuf> {
-    let templated = Some(folder.join("helmfile.yaml.gotmpl")).filter(|file| file.is_file());
+pub(in crate::manifest) fn files_in(folder: &Path, files: &[PathBuf], root: &Root) -> Vec<PathBuf> {
+    let templated = Some(folder.join("helmfile.yaml.gotmpl")).filter(|file| file.under(root).is_file());
     files.iter().filter(|file| is_helmfile(file)).cloned().chain(templated).collect()
 }
 
 pub(super) fn read(file: &Path, trust: &Trust) -> Vec<Declared> {
-    let (content, place) = (files::read_text(file).unwrap_or_default(), Place::of_file(files::normal(file)));
+    let (content, place) = (files::read_text(file, trust.root()).unwrap_or_default(), Place::of_file(files::normal(file)));
     let documents = yaml::documents(&content, &Arc::clone(&place.file));
     if content.contains("{{") || documents.is_empty() {
         let reason = format!("it is a template or no valid YAML; {REMEDY}");
@@ -83,7 +87,7 @@ fn release(document: &Object, at: &str, entry: &Value, repositories: &[&Value], 
     }
     let beside = |name: &str| values::admitted(files::normal(&document.place.file.with_file_name(name)), trust);
     let chart = text(entry, "/chart");
-    let source = if chart.starts_with(['.', '/']) || document.place.file.with_file_name(chart).exists() {
+    let source = if chart.starts_with(['.', '/']) || document.place.file.with_file_name(chart).under(trust.root()).exists() {
         Source::Local(beside(chart)?)
     } else {
         let mut remote = Remote::at(chart, text(entry, "/version"));

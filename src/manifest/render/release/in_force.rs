@@ -5,9 +5,12 @@ use super::{
     install::Installed,
     values::{self, Change, Set, overlay},
 };
-use crate::manifest::{
-    Edit, ManifestSet, Object, ObjectKey, Place,
-    object::{files, pointer},
+use crate::{
+    base::root::{Root, Under as _},
+    manifest::{
+        Edit, ManifestSet, Object, ObjectKey, Place,
+        object::{files, pointer},
+    },
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +72,10 @@ impl Installed {
 }
 
 impl InForce<'_> {
+    fn root(&self) -> &Root {
+        self.installed.prepared.trust.root()
+    }
+
     /// The templates of these objects, each with the pointer below which its values are.
     pub(crate) fn templates<'o>(&self, objects: impl IntoIterator<Item = &'o Object>) -> Vec<(String, String)> {
         let files: BTreeSet<_> = objects.into_iter().map(|object| &object.place.file).collect();
@@ -81,13 +88,16 @@ impl InForce<'_> {
         let holds = |entry: &&Entry| has_it(&entry.value) || entry.value.as_array().is_some_and(|items| items.iter().any(has_it));
         let mut sources = self.entries.values().filter(holds);
         // A word such as `yes` may be equal by chance.
-        let only = sources.next().filter(|entry| written.len() > 4 && sources.next().is_none() && entry.place.file.is_file())?;
+        let only = sources
+            .next()
+            .filter(|entry| written.len() > 4 && sources.next().is_none() && entry.place.file.under(self.root()).is_file())?;
         Some(only.place.clone())
     }
 
     /// The line that sets the first of these values, or else where to add them.
     pub(crate) fn place(&self, changes: &[Change]) -> Option<Place> {
-        let written = self.entries.get(&changes.first()?.0).map(|entry| entry.place.clone()).filter(|place| place.file.is_file());
+        let written =
+            self.entries.get(&changes.first()?.0).map(|entry| entry.place.clone()).filter(|place| place.file.under(self.root()).is_file());
         written.or_else(|| Some(self.destination(changes)?.0.place))
     }
 
@@ -97,7 +107,7 @@ impl InForce<'_> {
         if self.installed.prepared.values.iter().any(|document| document.places.is_empty() && document.place == *place) {
             return value.is_string() || value.is_array();
         }
-        let text = files::read_text(&place.file).unwrap_or_default();
+        let text = files::read_text(&place.file, self.root()).unwrap_or_default();
         let mut lines = text.lines().skip(usize::try_from(place.line.saturating_sub(1)).unwrap_or(0));
         let (first, depth) = (lines.next().unwrap_or_default(), |line: &str| line.find(|letter: char| !" -".contains(letter)));
         let below = lines.filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
@@ -151,20 +161,22 @@ impl InForce<'_> {
     /// The document that takes the changes, and the pointer to its values: the user's last that has one of them, or the user's last, or
     /// the declaration of the release, or the defaults of the user's own chart.
     fn destination(&self, changes: &[Change]) -> Option<(Object, String)> {
-        let (prepared, is_editable) = (&self.installed.prepared, |document: &&Object| document.place.file.is_file());
+        let (prepared, is_editable) = (&self.installed.prepared, |document: &&Object| document.place.file.under(self.root()).is_file());
         let takes_keys = |document: &&Object| !document.places.is_empty() || document.place.line == 0;
         let own = prepared.values.iter().filter(is_editable).filter(takes_keys);
         let own = own.max_by_key(|document| changes.iter().any(|(at, _)| document.at(at).is_some()));
-        own.map(|document| (document.clone(), String::new())).or_else(|| declaration(self.installed.place.as_ref()?)).or_else(|| {
-            let (prefix, defaults) = prepared.chart.defaults().pop()?;
-            (prefix.is_empty() && is_editable(&&defaults)).then_some((defaults, prefix))
-        })
+        own.map(|document| (document.clone(), String::new())).or_else(|| declaration(self.installed.place.as_ref()?, self.root())).or_else(
+            || {
+                let (prefix, defaults) = prepared.chart.defaults().pop()?;
+                (prefix.is_empty() && is_editable(&&defaults)).then_some((defaults, prefix))
+            },
+        )
     }
 }
 
 /// The object that names a chart at this place, and the pointer at which it takes values.
-fn declaration(place: &Place) -> Option<(Object, String)> {
-    let documents = values::documents(&files::read_text(&place.file).ok()?, &Place::of_file(&*place.file)).ok()?;
+fn declaration(place: &Place, root: &Root) -> Option<(Object, String)> {
+    let documents = values::documents(&files::read_text(&place.file, root).ok()?, &Place::of_file(&*place.file)).ok()?;
     documents.into_iter().find_map(|document| {
         let entry = pointer::parent(document.places.iter().rfind(|(_, own)| *own == place)?.0)?;
         let below = match document.kind() {

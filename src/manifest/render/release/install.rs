@@ -2,7 +2,7 @@
 
 use super::{ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, render::Prepared, values::Searches, variables::Unresolved};
 use crate::{
-    base::redact::Redactor,
+    base::{redact::Redactor, root::Under as _},
     manifest::{LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested, redis::concern::has_redis_below, render::ignore},
 };
 use futures::{StreamExt as _, stream};
@@ -108,7 +108,7 @@ impl Releases {
         }
         for file in &prepared.left_out {
             remarks.push(format!("{} {}", file.display(), ignore::LEFT_OUT));
-            self.referred.extend(ignore::gitignores(file));
+            self.referred.extend(ignore::gitignores(file, prepared.trust.root()));
             self.stand_ins
                 .insert(format!("the file {} of the chart {chart}", file.file_name().unwrap_or_default().display()), place.clone());
         }
@@ -124,7 +124,13 @@ impl Releases {
         let (installed, mut set) = Installed::of(release, None, options).await?;
         let subject = format!("chart {}", installed.prepared.chart.name());
         if let Some(reason) = self.add(installed, release, &mut set).filter(|_| has_server(&set)) {
-            self.untested.push(Untested { needs_operator: false, subject, place: release.place(), fingerprint: reason.clone(), reason });
+            self.untested.push(Untested {
+                needs_operator: false,
+                subject,
+                place: release.place(options.root()),
+                fingerprint: reason.clone(),
+                reason,
+            });
         }
         Ok(set)
     }
@@ -162,7 +168,11 @@ impl Releases {
     /// declaration, from where their paths are resolved.
     pub(in crate::manifest) fn rendered_after(&self, known: usize, is_wanted: fn(&Object) -> bool) -> Vec<Vec<Object>> {
         let placed = |installed: &Installed| {
-            let in_tree = |object: &Object| match installed.place.as_ref().filter(|_| !object.place.file.is_file()) {
+            let in_tree = |object: &Object| match installed
+                .place
+                .as_ref()
+                .filter(|_| !object.place.file.under(installed.prepared.trust.root()).is_file())
+            {
                 Some(place) => Object::made(object.json.clone(), place.clone()),
                 None => object.clone(),
             };
@@ -229,7 +239,7 @@ impl Releases {
                     all.append(set);
                 }
                 (Some(Err(reason)), Ok(Installs::Chart(release)))
-                    if !reason.contains(CLASH) && release.runs_no_redis(&declared.name, &options.charts) =>
+                    if !reason.contains(CLASH) && release.runs_no_redis(&declared.name, &options.charts, options.root()) =>
                 {
                     self.record(declared, beside, &reason, false, all);
                 }
@@ -259,7 +269,7 @@ impl Releases {
     /// Records a release that cannot be rendered: as untested if it may have a Redis, otherwise as a remark.
     pub(in crate::manifest) fn leave_out(&mut self, declared: &Declared, beside: &[Object], reason: &str, set: &mut ManifestSet) {
         let mut paths = declared.paths().into_iter().chain(declared.folder().into_iter().flat_map(Folder::files));
-        let may_have_redis = declared.suggests_redis || reason.contains(CLASH) || paths.any(|path| has_redis_below(&path));
+        let may_have_redis = declared.suggests_redis || reason.contains(CLASH) || paths.any(|path| has_redis_below(&path, &declared.root));
         self.record(declared, beside, reason, may_have_redis, set);
     }
 

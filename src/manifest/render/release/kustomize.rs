@@ -25,7 +25,7 @@ pub(in crate::manifest) fn read(kustomization: &Kustomization, trust: &Trust) ->
     object.items_at("/helmCharts").map(declared).collect()
 }
 
-fn release(Kustomization { folder, object }: &Kustomization, at: &str, entry: &Value, trust: &Trust) -> Result<Release, String> {
+fn release(Kustomization { folder, object, .. }: &Kustomization, at: &str, entry: &Value, trust: &Trust) -> Result<Release, String> {
     let beside = |name: &str| values::admitted(files::normal(&folder.join(name)), trust);
     let (name, version, home) =
         (text(entry, "/name"), text(entry, "/version"), object.str_at("/helmGlobals/chartHome").unwrap_or("charts"));

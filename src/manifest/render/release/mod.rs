@@ -32,6 +32,7 @@ use crate::{
     base::{
         products::{is_redis, mentions_redis},
         redact::Redactor,
+        root::{Root, Under as _},
     },
     manifest::{
         Place,
@@ -84,8 +85,8 @@ pub(crate) struct ChartOptions {
 
 impl ChartOptions {
     /// Makes the passwords in the files of `--values` known to a redactor. A file that cannot be read gave no chart a value.
-    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
-        let values: Vec<_> = self.values.iter().filter_map(|file| yaml::embedded(&files::read_text(file).ok()?)).collect();
+    pub(crate) fn teach_secrets(&self, redactor: &Redactor, root: &Root) {
+        let values: Vec<_> = self.values.iter().filter_map(|file| yaml::embedded(&files::read_text(file, root).ok()?)).collect();
         redactor.objects(&values);
     }
 
@@ -144,30 +145,33 @@ impl Remote {
 }
 
 /// Whether Helm would fetch a chart for a name that is no path. `repo/chart` is one if it has a version or Helm knows the repository.
-pub(crate) fn is_chart_reference(name: &str, has_version: bool) -> bool {
+pub(crate) fn is_chart_reference(name: &str, has_version: bool, root: &Root) -> bool {
     let is_in_repository = |(repository, chart): (&str, &str)| {
-        !chart.contains('/') && !repository.is_empty() && !Path::new(repository).exists() && (has_version || fetch::knows(repository))
+        !chart.contains('/')
+            && !repository.is_empty()
+            && !Path::new(repository).under(root).exists()
+            && (has_version || fetch::knows(repository))
     };
     ["oci://", "http://", "https://"].iter().any(|scheme| name.starts_with(scheme)) || name.split_once('/').is_some_and(is_in_repository)
 }
 
 /// Whether the name or the folder of a file says that it holds values for a chart.
-pub(in crate::manifest) fn is_values_file(file: &Path) -> bool {
+pub(in crate::manifest) fn is_values_file(file: &Path, root: &Root) -> bool {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     stem.split(['-', '.', '_']).any(|word| word == "values")
         || file.with_file_name("").ends_with("values")
-        || chart_of_values(file).is_some()
+        || chart_of_values(file, root).is_some()
 }
 
 /// The chart for which a file has the values of one environment, such as `values-prod.yaml` or `envs/prod.yaml`.
-pub(in crate::manifest) fn chart_of_values(file: &Path) -> Option<&Path> {
+pub(in crate::manifest) fn chart_of_values<'f>(file: &'f Path, root: &Root) -> Option<&'f Path> {
     let (folder, stem) = (file.parent().filter(|_| files::is_manifest_name(file))?, file.file_stem()?.to_string_lossy());
     let is_values = stem != "values" && stem != "values.schema" && stem.split(['-', '.', '_']).any(|word| word == "values");
     let chart =
         if ENVIRONMENTS.iter().any(|name| folder.ends_with(name)) { folder.parent()? } else { Some(folder).filter(|_| is_values)? };
     let is_manifest =
-        || files::read_text(file).ok().and_then(|text| yaml::embedded(&text)).is_some_and(|json| json["apiVersion"].is_string());
-    (chart.join("Chart.yaml").is_file() && !is_manifest()).then_some(chart)
+        || files::read_text(file, root).ok().and_then(|text| yaml::embedded(&text)).is_some_and(|json| json["apiVersion"].is_string());
+    (chart.join("Chart.yaml").under(root).is_file() && !is_manifest()).then_some(chart)
 }
 
 impl Release {
@@ -196,25 +200,25 @@ impl Release {
     }
 
     /// The folders of a chart and of its dependencies in the tree.
-    pub(in crate::manifest) fn folders_of(chart: &Path) -> Vec<PathBuf> {
-        Self::of(Source::Local(chart.to_owned())).paths().collect()
+    pub(in crate::manifest) fn folders_of(chart: &Path, root: &Root) -> Vec<PathBuf> {
+        Self::of(Source::Local(chart.to_owned())).paths(root).collect()
     }
 
     /// The release that a path names by itself: a remote chart, an archive, or a chart with the values of one environment.
-    pub(in crate::manifest) fn named(path: &Path, options: &ChartOptions) -> Option<Self> {
+    pub(in crate::manifest) fn named(path: &Path, options: &ChartOptions, root: &Root) -> Option<Self> {
         let (name, version) = (path.to_str()?, options.version.as_deref());
-        if let Some(chart) = chart_of_values(path).filter(|_| path.is_file()) {
+        if let Some(chart) = chart_of_values(path, root).filter(|_| path.under(root).is_file()) {
             return Some(Self { values: vec![Values::File(path.to_owned())], ..Self::of_folder(chart, options) });
-        } else if path.is_file() && [".tgz", ".tar.gz"].iter().any(|end| name.ends_with(end)) {
+        } else if path.under(root).is_file() && [".tgz", ".tar.gz"].iter().any(|end| name.ends_with(end)) {
             return Some(Self::of_folder(path, options));
         }
-        let is_remote = !path.exists() && is_chart_reference(name, version.is_some());
+        let is_remote = !path.under(root).exists() && is_chart_reference(name, version.is_some(), root);
         is_remote.then(|| Self::undeclared(Source::Remote(Remote::at(name, version.unwrap_or_default())), options))
     }
 
     /// Its chart, if that is in the tree, and its values files.
-    pub(in crate::manifest) fn paths(&self) -> impl Iterator<Item = PathBuf> {
-        let chart = if let Source::Local(path) = &self.source { chart::folders(path) } else { Vec::new() };
+    pub(in crate::manifest) fn paths(&self, root: &Root) -> impl Iterator<Item = PathBuf> {
+        let chart = if let Source::Local(path) = &self.source { chart::folders(path, root) } else { Vec::new() };
         let values = self.values.iter().filter_map(|values| match (values, &self.source) {
             (Values::File(file), _) => Some(file.clone()),
             (Values::Inline(object), _) => Some(object.place.file.to_path_buf()),
@@ -225,14 +229,14 @@ impl Release {
     }
 
     /// Whether a chart that is not in the tree shows that it runs no Redis: it installs an operator, or its values turn each Redis off.
-    fn runs_no_redis(&self, declared_as: &str, options: &ChartOptions) -> bool {
+    fn runs_no_redis(&self, declared_as: &str, options: &ChartOptions, root: &Root) -> bool {
         let Source::Remote(Remote { name, .. }) = &self.source else { return false };
         let mut all = json!({});
         for source in self.values.iter().cloned().chain(options.values.iter().cloned().map(Values::File)) {
             match source {
                 Values::Inline(object) => values::lay_over(&mut all, [&object]),
                 Values::File(file) => {
-                    match files::read_text(&file).ok().and_then(|text| values::documents(&text, &Place::default()).ok()) {
+                    match files::read_text(&file, root).ok().and_then(|text| values::documents(&text, &Place::default()).ok()) {
                         Some(documents) => values::lay_over(&mut all, &documents),
                         None => return false,
                     }
@@ -254,9 +258,9 @@ impl Release {
     }
 
     /// Where an error about an undeclared chart points to.
-    pub(in crate::manifest) fn place(&self) -> Place {
+    pub(in crate::manifest) fn place(&self, root: &Root) -> Place {
         Place::of_file(match &self.source {
-            Source::Local(path) if path.is_file() => files::normal(path),
+            Source::Local(path) if path.under(root).is_file() => files::normal(path),
             Source::Local(path) => files::normal(&path.join("Chart.yaml")),
             Source::Remote(remote) => remote.name.clone().into(),
         })

@@ -1,9 +1,12 @@
 //! Which release applies an object, and when Helm, Flux or Argo CD deletes it.
 
 use super::{Declared, Installs, Release, Source};
-use crate::manifest::{
-    Object, ObjectKey,
-    object::{files, json::list, yaml},
+use crate::{
+    base::root::Root,
+    manifest::{
+        Object, ObjectKey,
+        object::{files, json::list, yaml},
+    },
 };
 use std::{collections::BTreeSet, fmt};
 
@@ -102,7 +105,7 @@ impl Deployer {
 }
 
 impl Owner {
-    pub(super) fn of(kind: &str, name: &str, declaration: &Object, installs: Option<&Installs>) -> Self {
+    pub(super) fn of(kind: &str, name: &str, declaration: &Object, installs: Option<&Installs>, root: &Root) -> Self {
         let spec = &declaration.json["spec"];
         let cascades = match kind {
             "HelmRelease" | "Kustomization" if spec["suspend"] == true => false,
@@ -122,7 +125,7 @@ impl Owner {
                     "storage namespace",
                     spec["storageNamespace"].as_str().filter(|name| *name != declaration.namespace()).unwrap_or("its own").to_owned(),
                 ),
-                (CHART_NAME, chart_name(release).unwrap_or_default()),
+                (CHART_NAME, chart_name(release, root).unwrap_or_default()),
             ],
             _ => Vec::new(),
         };
@@ -199,10 +202,12 @@ fn may_be_equal(one: &str, other: &str) -> bool {
     one.is_empty() || other.is_empty() || one == other
 }
 
-fn chart_name(release: &Release) -> Option<String> {
+fn chart_name(release: &Release, root: &Root) -> Option<String> {
     match &release.source {
         Source::Remote(remote) => remote.name.split('@').next().map(str::to_owned),
-        Source::Local(folder) => Some(yaml::embedded(&files::read_text(&folder.join("Chart.yaml")).ok()?)?["name"].as_str()?.to_owned()),
+        Source::Local(folder) => {
+            Some(yaml::embedded(&files::read_text(&folder.join("Chart.yaml"), root).ok()?)?["name"].as_str()?.to_owned())
+        }
     }
 }
 
@@ -263,7 +268,10 @@ impl Declared {
 #[cfg(test)]
 mod tests {
     use super::{super::Remote, *};
-    use crate::manifest::{Place, embedded};
+    use crate::{
+        base::root::Root,
+        manifest::{Place, embedded},
+    };
     use rstest::rstest;
 
     fn object(text: &str) -> Object {
@@ -275,7 +283,7 @@ mod tests {
         let declaration =
             object(&format!("{{metadata: {{namespace: a, finalizers: [resources-finalizer.argocd.argoproj.io]}}, spec: {{{fields}}}}}"));
         let chart = Source::Remote(Remote::at(declaration.str_at("/spec/chart").unwrap_or("kv"), ""));
-        Owner::of(kind, "kv", &declaration, Some(&Installs::Chart(Release::of(chart))))
+        Owner::of(kind, "kv", &declaration, Some(&Installs::Chart(Release::of(chart))), Root::CURRENT)
     }
 
     #[rstest]

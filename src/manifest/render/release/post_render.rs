@@ -4,7 +4,7 @@ use crate::{
     base::trust::Trust,
     manifest::{
         ManifestError, ManifestSet, Object,
-        object::{guard::real, pointer},
+        object::pointer,
         render::{kustomization::Kustomization, kustomize, kustomize::Build, overlay::Overlay, quoted::Quoted},
     },
 };
@@ -25,12 +25,13 @@ pub(super) async fn apply(overlays: &[Overlay], set: &mut ManifestSet, trust: &T
 
 async fn patched(overlay: &Overlay, objects: Vec<Object>, trust: &Trust) -> Result<Vec<Object>, String> {
     let folder = Path::new(".");
-    let mut edited = Kustomization { folder: folder.into(), object: Object::made(json!({}), overlay.0.place.clone()) };
+    let mut edited =
+        Kustomization { folder: folder.into(), root: trust.root().clone(), object: Object::made(json!({}), overlay.0.place.clone()) };
     overlay.edit(&mut edited);
     // Flux has no such field here, and kustomize would fetch them.
     pointer::remove(&mut edited.object.json, "/components");
     let build = Build { edited: Some(edited), ..Build::of(folder, trust) };
-    let charts = BTreeMap::from([(real(folder), ManifestSet { objects, remarks: Vec::new() })]);
+    let charts = BTreeMap::from([(trust.root().real(folder), ManifestSet { objects, remarks: Vec::new() })]);
     let built = match kustomize::render(&build, &charts).await {
         Ok((output, rendered_in)) => build.objects(folder, &output, &rendered_in, charts).map_err(|error| error.to_string()),
         Err(ManifestError::Kustomize { words, .. }) => {

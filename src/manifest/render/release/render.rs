@@ -43,7 +43,7 @@ pub(super) struct Prepared {
     is_templated: bool,
     keeps_secrets: bool,
     post_renderers: Vec<Overlay>,
-    trust: Trust,
+    pub(super) trust: Trust,
 }
 
 /// Parts of the names of the functions whose result differs at each call.
@@ -63,11 +63,15 @@ impl Prepared {
         let (mut left_out, is_of_secrets) = (Vec::new(), |file: &Path| ignore::names_secrets(&file.to_string_lossy()));
         for (index, source) in release.values.iter().chain(&given).enumerate() {
             let (place, text) = match source {
-                Values::File(file) if index < release.values.len() && is_of_secrets(file) && ignore::is_left_out(Path::new("."), file) => {
+                Values::File(file)
+                    if index < release.values.len() && is_of_secrets(file) && ignore::is_left_out(Path::new("."), file, options.root()) =>
+                {
                     left_out.push(files::normal(file));
                     continue;
                 }
-                Values::File(file) => (Place::of_file(files::normal(file)), files::read_text(file).map_err(|error| error.to_string())?),
+                Values::File(file) => {
+                    (Place::of_file(files::normal(file)), files::read_text(file, options.root()).map_err(|error| error.to_string())?)
+                }
                 Values::OfChart(name) => chart.required_file(name)?,
                 Values::Inline(object) => {
                     texts.extend((!object.json.is_null()).then(|| object.json.to_string()));

@@ -1,7 +1,10 @@
 //! Finds the paths and objects that a declaration names elsewhere in its git repository.
 
 use crate::{
-    base::trust::Trust,
+    base::{
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         LoadOptions, Object, Place,
         object::{
@@ -28,19 +31,22 @@ type Index = BTreeMap<(PathBuf, PathBuf, bool), Arc<Vec<Object>>>;
 static INDEX: Mutex<Index> = Mutex::new(BTreeMap::new());
 
 /// The folders above a file up to the top of its repository, the top last.
-pub(super) fn folders_above(file: &Path) -> Vec<PathBuf> {
-    let depth = file.canonicalize().map_or(0, |whole| whole.components().count());
-    let above = |folder: &PathBuf| (!folder.join(".git").exists()).then(|| files::normal(&folder.join("..")));
+pub(super) fn folders_above(file: &Path, root: &Root) -> Vec<PathBuf> {
+    let depth = file.under(root).canonicalize().map_or(0, |whole| whole.components().count());
+    let above = |folder: &PathBuf| (!folder.join(".git").under(root).exists()).then(|| files::normal(&folder.join("..")));
     std::iter::successors(file.parent().map(files::normal), above).take(depth.saturating_sub(1)).collect()
 }
 
 /// The path that a file names from the top of its repository, or else from a folder between.
-pub(super) fn path(from: &Path, name: &str) -> Option<PathBuf> {
-    let mut folders = folders_above(from);
-    if folders.last().is_some_and(|top| top.join(".git").exists()) {
+pub(super) fn path(from: &Path, name: &str, root: &Root) -> Option<PathBuf> {
+    let mut folders = folders_above(from, root);
+    if folders.last().is_some_and(|top| top.join(".git").under(root).exists()) {
         folders.reverse();
     }
-    folders.iter().map(|folder| files::normal(&folder.join(name.trim_start_matches('/')))).find(|path| Path::new(".").join(path).exists())
+    folders
+        .iter()
+        .map(|folder| files::normal(&folder.join(name.trim_start_matches('/'))))
+        .find(|path| Path::new(".").join(path).under(root).exists())
 }
 
 /// Refuses a git revision that this working tree is unlikely to be: a tag with a version, or a commit.
@@ -53,7 +59,7 @@ pub(super) fn check_revision(revision: &str) -> Result<(), String> {
 }
 
 fn read(paths: &[PathBuf], trust: &Trust) -> Vec<Object> {
-    let texts = paths.iter().filter_map(|file| Some((file, files::read_text(file).ok()?)));
+    let texts = paths.iter().filter_map(|file| Some((file, files::read_text(file, trust.root()).ok()?)));
     let texts = texts.filter(|(_, text)| KINDS.iter().any(|kind| text.contains(kind)) || text.contains("Generator:"));
     let objects = texts.flat_map(|(file, text)| yaml::documents(&text, &Arc::new(files::normal(file))));
     objects
@@ -84,7 +90,7 @@ fn generated_entries(kustomization: &Object, at: &str, trust: &Trust) -> Vec<(St
     let words = |field: &str| kustomization.items_at(&format!("{at}/{field}")).filter_map(|(_, word)| word.as_str());
     let read = |name: &str| {
         let file = files::normal(&kustomization.place.file.with_file_name(name));
-        Some((trust.is_inside(&file).then(|| files::read_text(&file).ok())??, Place::of_file(file)))
+        Some((trust.is_inside(&file).then(|| files::read_text(&file, trust.root()).ok())??, Place::of_file(file)))
     };
     let mut all = Vec::new();
     for (text, place) in words("envs").filter_map(read) {
@@ -102,8 +108,8 @@ fn generated_entries(kustomization: &Object, at: &str, trust: &Trust) -> Vec<(St
     all
 }
 
-fn files_at(path: &Path) -> Vec<PathBuf> {
-    let tree = files::walk_into(&Path::new(".").join(path), |path, is_folder| {
+fn files_at(path: &Path, root: &Root) -> Vec<PathBuf> {
+    let tree = files::walk_into(&Path::new(".").join(path), root, |path, is_folder| {
         !is_folder || !path.file_name().is_some_and(|name| is_of_tools(&name.to_string_lossy()) || name == "node_modules")
     });
     tree.map_or_else(|_| vec![path.to_owned()], |tree| tree.files)
@@ -134,7 +140,7 @@ pub(super) fn object(
             None => Ok(Some((*best).clone())),
         }
     };
-    let with: Vec<PathBuf> = options.charts.with.iter().flat_map(|path| files_at(path)).collect();
+    let with: Vec<PathBuf> = options.charts.with.iter().flat_map(|path| files_at(path, options.root())).collect();
     for objects in [&read(&with, &options.trust)[..]].iter().chain(sets) {
         if let Some(found) = nearest(objects)? {
             return Ok(Some(found));
@@ -153,9 +159,10 @@ pub(in crate::manifest) fn files_with_variables(from: &Path, trust: &Trust) -> B
 
 /// Empty outside a repository.
 fn index_around(file: &Path, trust: &Trust) -> Arc<Vec<Object>> {
-    let Some(top) = folders_above(file).pop().filter(|top| top.join(".git").exists()) else { return Arc::default() };
+    let root = trust.root();
+    let Some(top) = folders_above(file, root).pop().filter(|top| top.join(".git").under(root).exists()) else { return Arc::default() };
     let mut index = INDEX.lock().unwrap_or_else(PoisonError::into_inner);
     // What was read with full trust may hold files from outside.
-    let key = (std::env::current_dir().unwrap_or_default(), top, trust.is_confined());
-    Arc::clone(index.entry(key).or_insert_with_key(|(_, top, _)| Arc::new(read(&files_at(top), trust))))
+    let key = (root.folder().unwrap_or_default(), top, trust.is_confined());
+    Arc::clone(index.entry(key).or_insert_with_key(|(_, top, _)| Arc::new(read(&files_at(top, root), trust))))
 }

@@ -5,6 +5,7 @@ use crate::{
     base::{
         products::mentions_redis,
         redact::names::{CREDENTIALS, mentions},
+        root::Root,
         trust::Trust,
     },
     manifest::{
@@ -156,8 +157,8 @@ pub(super) fn merged(documents: &[Object]) -> Option<String> {
     })
 }
 
-pub(super) fn read(file: &Path) -> Result<Object, String> {
-    let text = files::read_text(file).map_err(|error| error.to_string())?;
+pub(super) fn read(file: &Path, root: &Root) -> Result<Object, String> {
+    let text = files::read_text(file, root).map_err(|error| error.to_string())?;
     parse(&text, &Place { file: Arc::new(files::normal(file)), line: 0, column: 0 })
 }
 

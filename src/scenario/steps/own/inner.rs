@@ -2,6 +2,7 @@
 
 use super::register::RustStep;
 use crate::{
+    base::root::Root,
     plan::spec::{
         definitions::{self, Definition},
         expand,
@@ -33,7 +34,8 @@ pub(crate) fn parse_steps(text: &str) -> Result<Vec<gherkin::Step>, String> {
 
 pub(super) async fn run_steps(world: &mut World, text: &str) -> Step {
     world.evidence().redactor().learn_from_output(text.as_bytes());
-    let own = definitions::of(&world.stage.case.subject.system.documents).map_err(|error| Failure::broken(error.to_string()))?;
+    let own =
+        definitions::of(&world.stage.case.subject.system.documents, Root::CURRENT).map_err(|error| Failure::broken(error.to_string()))?;
     let steps = expand(&parse_steps(text).map_err(Failure::broken)?, &Arc::new("your code".into()), &own);
     let steps = steps.map_err(|error| Failure::broken(error.to_string()))?;
     let bind = |step: &gherkin::Step| bind_step(world, step, &own).map_err(|why| Failure::broken(why).within(&written(step)));

@@ -1,7 +1,7 @@
 //! The manifests of a scenario: as their files say, completed, and changed by a mutant.
 
 use crate::{
-    base::trust::Trust,
+    base::{root::Root, trust::Trust},
     manifest::{
         Completed, ManifestSet, Place, Surroundings, applications::Applications, complete_with_runtimes, compose, home, neighbourhood,
     },
@@ -26,7 +26,7 @@ use std::{
 /// The file of this name in the manifests' folder, or in one above it.
 pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
     // The README above the manifests is about something else.
-    let folders = neighbourhood(tree).into_iter().take(if name == "README.md" { 2 } else { 3 });
+    let folders = neighbourhood(tree, Root::CURRENT).into_iter().take(if name == "README.md" { 2 } else { 3 });
     folders.map(|folder| folder.join(name)).find(|path| path.is_file()).unwrap_or_else(|| tree.join(name))
 }
 

@@ -54,6 +54,7 @@ fn report(report: &Report) -> io::Result<()> {
     writeln!(io::stdout(), "{}", serde_json::to_string(report)?)
 }
 
+#[expect(clippy::disallowed_methods, reason = "the tracer is a process of its own, which holds on to the volume in this way")]
 fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
     // A container may replace a part of the path by a link.
     env::set_current_dir(volume)?;

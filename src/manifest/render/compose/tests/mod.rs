@@ -52,8 +52,10 @@ fn theirs(compose: &str, folder: &Path) -> Result<Value, String> {
 
 /// Our model, with commands, sizes and ports as a Deployment gets them.
 fn ours(folder: &Path) -> Result<Value, String> {
-    let mut model =
-        resolve(&files_of(folder), folder, &crate::base::trust::Trust::inherited()).map_err(|error| error.to_string())?.project.model;
+    let mut model = resolve(&files_of(folder, crate::base::root::Root::CURRENT), folder, &crate::base::trust::Trust::inherited())
+        .map_err(|error| error.to_string())?
+        .project
+        .model;
     for service in model["services"].as_object_mut().expect("services").values_mut() {
         for field in ["command", "entrypoint"] {
             if !service[field].is_null() {

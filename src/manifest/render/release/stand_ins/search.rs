@@ -39,7 +39,7 @@ impl<'c> Search<'c> {
         let checks = chart.templates().into_iter().flat_map(actions::of).filter(|action| action.calls(&["required", "fail"])).collect();
         let examples = chart.folder().map(example_files).unwrap_or_default().into_iter().filter(|file| trust.is_inside(file));
         // An example that cannot be read gives no stand-in.
-        let examples = examples.filter_map(|file| Some(values::read(&file).ok()?.json)).collect();
+        let examples = examples.filter_map(|file| Some(values::read(&file, trust.root()).ok()?.json)).collect();
         Self { chart, values, schemas: chart.schemas(), examples, checks, open: BTreeMap::new(), trials: 0 }
     }
 

@@ -1,0 +1,67 @@
+//! The folder in which relative paths begin. A path stays as the user wrote it, so it names the same file in two versions of a repository.
+
+use std::{
+    env, fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+/// The current folder, or its copy in a version that `gate` or `fix` reads.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Root(Option<Arc<Path>>);
+
+impl Root {
+    /// The current folder of the process. It also serves for paths that are absolute.
+    pub(crate) const CURRENT: &'static Self = &Self(None);
+
+    /// The folder must be absolute.
+    pub(crate) fn at(folder: &Path) -> Self {
+        // As in the current folder of a process, links are followed.
+        Self(Some(Self::CURRENT.real(folder).into()))
+    }
+
+    pub(crate) fn folder(&self) -> io::Result<PathBuf> {
+        self.0.as_deref().map_or_else(env::current_dir, |folder| Ok(folder.to_owned()))
+    }
+
+    /// The absolute path with links followed, or the path as it is if it does not exist.
+    pub(crate) fn real(&self, path: &Path) -> PathBuf {
+        Path::new(".").join(path).under(self).canonicalize().unwrap_or_else(|_| path.to_owned())
+    }
+
+    /// What a folder holds. Each path begins with `folder`.
+    pub(crate) fn entries(&self, folder: &Path) -> io::Result<Vec<PathBuf>> {
+        fs::read_dir(folder.under(self))?.map(|entry| Ok(folder.join(entry?.file_name()))).collect()
+    }
+}
+
+pub(crate) trait Under {
+    /// The path to give to the operating system. It is not for reports, or for comparing versions.
+    fn under(&self, root: &Root) -> PathBuf;
+}
+
+impl Under for Path {
+    fn under(&self, root: &Root) -> PathBuf {
+        match &root.0 {
+            // The empty path names no file, in any folder.
+            Some(folder) if !self.as_os_str().is_empty() => folder.join(self),
+            _ => self.to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_means_under_a_root_what_it_would_mean_in_that_folder() -> io::Result<()> {
+        let folder = tempfile::tempdir()?;
+        fs::write(folder.path().join("a"), "")?;
+        let root = Root::at(folder.path());
+        assert_eq!(["a", ".", "/", "", "Cargo.toml"].map(|path| Path::new(path).under(&root).exists()), [true, true, true, false, false]);
+        assert_eq!(root.entries(Path::new("."))?, [Path::new("./a")]);
+        assert_eq!(root.real(Path::new("")), root.folder()?);
+        Ok(())
+    }
+}
