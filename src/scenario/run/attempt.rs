@@ -6,7 +6,8 @@ use crate::{
         case::Case,
         steps::{Circumstance, World},
     },
-    verdicts::{Outcome, ScenarioResult},
+    survival::Severity,
+    verdicts::{Outcome, ScenarioResult, finding::Finding},
 };
 
 /// One run of a case.
@@ -19,18 +20,29 @@ pub(super) struct Attempt {
     /// Why an earlier attempt gave no verdict.
     pub(super) reason: Option<String>,
     is_alone: bool,
-    /// The result of an earlier attempt that lost writes.
+    earlier: Earlier,
+}
+
+/// What a repetition does not excuse.
+#[derive(Clone, Default)]
+struct Earlier {
+    /// The result of an attempt that lost writes.
     loss: Option<Box<ScenarioResult>>,
+    /// What the attempts that were only late have observed.
+    warnings: Vec<Finding>,
 }
 
 /// Why the result of an attempt does not count.
 pub(super) enum Retry {
-    /// With the message of the attempt. It happens only once.
-    AfterStall(String),
-    /// A time limit was exceeded while other scenarios ran. `loss` is the result, if writes were lost.
+    /// The machine stalled or was overloaded. It happens only once.
+    WithFewerJobs {
+        message: String,
+        has_loss: bool,
+    },
+    /// A time limit was exceeded while other scenarios ran.
     Alone {
         message: String,
-        loss: Option<Box<ScenarioResult>>,
+        has_loss: bool,
     },
     OnRepairedCopy,
     WithoutExporter,
@@ -38,18 +50,24 @@ pub(super) enum Retry {
 
 impl Attempt {
     pub(super) fn first(index: usize) -> Self {
-        Self { index, number: 1, reason: None, is_alone: false, loss: None }
+        Self { index, number: 1, reason: None, is_alone: false, earlier: Earlier::default() }
     }
 
-    pub(super) fn next(&self, retry: Retry) -> Self {
-        let next = Self { number: self.number + 1, ..self.clone() };
-        match retry {
-            Retry::AfterStall(message) => Self { reason: Some(message), ..next },
-            Retry::Alone { message, loss } => {
-                Self { reason: Some(format!("beside other scenarios, {message}; it ran again alone")), is_alone: true, loss, ..next }
-            }
-            Retry::OnRepairedCopy | Retry::WithoutExporter => next,
+    pub(super) fn next(&self, retry: Retry, result: &ScenarioResult) -> Self {
+        let mut next = Self { number: self.number + 1, ..self.clone() };
+        if let Retry::WithFewerJobs { has_loss: true, .. } | Retry::Alone { has_loss: true, .. } = retry {
+            next.earlier.loss = Some(Box::new(result.clone()));
         }
+        match retry {
+            Retry::WithFewerJobs { message, .. } => next.reason = Some(message),
+            Retry::Alone { message, .. } => {
+                next.reason = Some(format!("beside other scenarios, {message}; it ran again alone"));
+                next.is_alone = true;
+                next.earlier.warnings.extend(result.findings.iter().filter(|finding| finding.severity == Severity::Warning).cloned());
+            }
+            Retry::OnRepairedCopy | Retry::WithoutExporter => {}
+        }
+        next
     }
 
     /// Takes the attempts of the next round. Those that must run alone come last.
@@ -67,23 +85,26 @@ impl Attempt {
         if self.reason.is_some() { of_run.div_ceil(4) } else { of_run }
     }
 
-    /// A repetition excuses a time, and never a loss. If only the earlier attempt lost writes, its result counts, with the new time.
-    pub(super) fn keep_earlier_loss(&self, result: &mut ScenarioResult) {
-        let Some(mut earlier) = self.loss.clone() else { return };
-        let Some(repeated) = result.survival.as_ref().filter(|event| result.outcome == Outcome::Passed && !event.loses()) else { return };
-        if let Some(event) = &mut earlier.survival {
-            event.down_ms = repeated.down_ms;
+    /// A repetition excuses a time, and never a loss. If only an earlier attempt lost writes, its result counts, with the new time.
+    pub(super) fn keep_what_was_seen_earlier(&self, result: &mut ScenarioResult) {
+        let is_bad_too = matches!(result.outcome, Outcome::Failed { .. }) || result.survival.as_ref().is_some_and(|event| event.loses());
+        if let Some(mut earlier) = self.earlier.loss.clone().filter(|_| !is_bad_too) {
+            if let Some(event) = earlier.survival.as_mut().filter(|event| event.down_ms.is_some()) {
+                event.down_ms = result.survival.as_ref().and_then(|repeated| repeated.down_ms);
+            }
+            *result = ScenarioResult { retried: result.retried.take(), ..*earlier };
         }
-        *result = ScenarioResult { retried: result.retried.take(), ..*earlier };
+        for warning in &self.earlier.warnings {
+            if !result.findings.iter().any(|finding| finding.has_cause_of(warning)) {
+                result.findings.push(warning.clone());
+            }
+        }
     }
 
     /// Why the case must run again after this attempt. The deployment must still be up.
-    pub(super) async fn retry(&self, case: &Case, world: &mut World, end: &End) -> Option<Retry> {
-        if let Outcome::Broken { message, .. } = &end.outcome
-            && end.is_due_to(Circumstance::Stall)
-            && self.reason.is_none()
-        {
-            return Some(Retry::AfterStall(message.clone()));
+    pub(super) async fn retry(&self, case: &Case, world: &mut World, end: &End, overload: Option<&str>) -> Option<Retry> {
+        if let Some(retry) = Retry::after_load(end, overload).filter(|_| self.reason.is_none()) {
+            return Some(retry);
         }
         if world.awaits_repair() {
             return Some(Retry::OnRepairedCopy);
@@ -96,22 +117,36 @@ impl Attempt {
 }
 
 impl Retry {
+    /// For a stall, and for what an overload explains better than the manifests do.
+    fn after_load(end: &End, overload: Option<&str>) -> Option<Self> {
+        let failure = end.failure.as_ref()?;
+        let has_loss = failure.has_loss();
+        let is_explained = has_loss || failure.cause().is_some() || !failure.findings().is_empty();
+        let message = match &end.outcome {
+            Outcome::Broken { message, .. } if failure.is_due_to(Circumstance::Stall) => message.clone(),
+            Outcome::Failed { .. } if is_explained || !failure.is_due_to(Circumstance::Timeout) => return None,
+            Outcome::Broken { message, .. } | Outcome::Failed { message, .. } => format!("{}: {message}", overload?),
+            _ => return None,
+        };
+        Some(Self::WithFewerJobs { message, has_loss })
+    }
+
     pub(super) fn after_late_step(end: &End) -> Option<Self> {
         let Outcome::Failed { message, .. } = &end.outcome else { return None };
-        Some(Self::Alone { message: message.clone(), loss: None })
+        Some(Self::Alone { message: message.clone(), has_loss: false })
     }
 
     /// For an event that would fail only by `max-outage`.
     pub(super) fn after_long_outage(round: &Round<'_>, result: &ScenarioResult) -> Option<Self> {
         let event = result.survival.as_ref().filter(|_| round.is_crowded && result.outcome == Outcome::Passed)?;
         let message = (round.limits)(&result.system, &event.redis).long_outage(event)?;
-        Some(Self::Alone { message, loss: event.loses().then(|| Box::new(result.clone())) })
+        Some(Self::Alone { message, has_loss: event.loses() })
     }
 
     /// What the progress shows meanwhile.
     pub(super) fn status(&self) -> &'static str {
         match self {
-            Self::AfterStall(_) => "waits to run again after a stall",
+            Self::WithFewerJobs { .. } => "waits to run again with fewer jobs",
             Self::Alone { .. } => "waits to run again alone",
             Self::OnRepairedCopy => "waits to run again on a repaired copy",
             Self::WithoutExporter => "waits to run again without the exporter that crashes",
@@ -122,29 +157,72 @@ impl Retry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{
-        Verdict,
-        survival::{Event, Fate, Survival},
+    use crate::{
+        scenario::steps::Failure,
+        verdicts::{
+            Verdict,
+            survival::{Event, Fate, Survival},
+        },
     };
+    use rstest::rstest;
 
     fn result(fate: Fate, down_ms: u64) -> ScenarioResult {
         let event = Survival { down_ms: Some(down_ms), ..Survival::sample(Event::PodDeleted, fate, None) };
         Verdict::of_events([event]).scenarios.remove(0)
     }
 
-    #[test]
-    fn a_repetition_excuses_a_time_and_no_loss() {
-        let attempt = Attempt::first(0).next(Retry::Alone { message: "too long".into(), loss: Some(Box::new(result(Fate::Loses, 9000))) });
+    fn without_verdict() -> ScenarioResult {
+        let outcome = Outcome::Broken { step: String::new(), message: "the machine stalled".into() };
+        ScenarioResult { outcome, survival: None, ..result(Fate::Keeps, 0) }
+    }
+
+    #[rstest]
+    #[case::that_passes(result(Fate::Keeps, 700), Some(700))]
+    #[case::that_has_no_verdict(without_verdict(), None)]
+    fn a_repetition_excuses_a_time_and_no_loss(#[case] mut repeated: ScenarioResult, #[case] down_ms: Option<u64>) {
+        let attempt = Attempt::first(0).next(Retry::Alone { message: "too long".into(), has_loss: true }, &result(Fate::Loses, 9000));
+        attempt.keep_what_was_seen_earlier(&mut repeated);
+        assert_eq!(repeated.survival.map(|event| (event.fate, event.down_ms)), Some((Fate::Loses, down_ms)));
+    }
+
+    #[rstest]
+    fn a_repetition_after_a_stall_passes_only_if_nothing_was_lost(#[values(false, true)] has_loss: bool) {
+        let mut end = End::new(Outcome::Passed);
+        end.fail(Failure::violated("seen").with_loss_if(has_loss).stalled_if(Some("a stall".into())));
+        let retry = Retry::after_load(&end, None).expect("it runs again");
         let mut repeated = result(Fate::Keeps, 700);
-        attempt.keep_earlier_loss(&mut repeated);
-        assert_eq!(repeated.survival.map(|event| (event.fate, event.down_ms)), Some((Fate::Loses, Some(700))));
+        Attempt::first(0).next(retry, &without_verdict()).keep_what_was_seen_earlier(&mut repeated);
+        assert_eq!(repeated.outcome == Outcome::Passed, !has_loss);
+    }
+
+    #[test]
+    fn the_warnings_of_a_late_attempt_stay() {
+        let findings = vec![Finding::warning("replica-cannot-log-in", String::new(), String::new(), None)];
+        let late = ScenarioResult { findings, ..result(Fate::Keeps, 9000) };
+        let attempt = Attempt::first(0).next(Retry::Alone { message: String::new(), has_loss: false }, &late);
+        for mut repeated in [result(Fate::Keeps, 700), late] {
+            attempt.keep_what_was_seen_earlier(&mut repeated);
+            assert_eq!(repeated.findings.len(), 1);
+        }
+    }
+
+    #[rstest]
+    #[case::a_timeout(Failure::violated("no master").stalled_if(None), true)]
+    #[case::no_verdict(Failure::broken("the client does not answer"), true)]
+    #[case::a_wrong_answer(Failure::violated("the answer is 0"), false)]
+    #[case::a_loss(Failure::violated("3 writes are lost").with_loss_if(true).stalled_if(None), false)]
+    fn an_overload_excuses_only_what_it_can_cause(#[case] failure: Failure, #[case] runs_again: bool) {
+        let mut end = End::new(Outcome::Passed);
+        end.fail(failure);
+        assert_eq!(Retry::after_load(&end, Some("overloaded")).is_some(), runs_again);
+        assert!(Retry::after_load(&end, None).is_none());
     }
 
     #[test]
     fn an_attempt_that_runs_alone_has_a_later_round() {
         let mut open = vec![
-            Attempt::first(0).next(Retry::Alone { message: String::new(), loss: None }),
-            Attempt::first(1).next(Retry::OnRepairedCopy),
+            Attempt::first(0).next(Retry::Alone { message: String::new(), has_loss: false }, &result(Fate::Keeps, 0)),
+            Attempt::first(1).next(Retry::OnRepairedCopy, &result(Fate::Keeps, 0)),
         ];
         for expected in [(1, 40), (0, 1)] {
             let round: Vec<_> = Attempt::take_round(&mut open).iter().map(|attempt| (attempt.index, attempt.jobs(40))).collect();

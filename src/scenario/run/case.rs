@@ -5,7 +5,9 @@ use super::{
     attempt::{Attempt, Retry},
     blocking,
     end::End,
-    files, left_alone, tick,
+    files, left_alone,
+    load::Meter,
+    tick,
 };
 use crate::{
     base::wait::{pause, watched},
@@ -45,6 +47,7 @@ impl Runner {
         let places = &round.places;
         let index = attempt.index;
         let began = Instant::now();
+        let load = Meter::start();
         self.emit(Event::ScenarioStarted { index });
         let mut world = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
             Ok(evidence) => World::of(case.clone(), Arc::clone(places), evidence),
@@ -60,10 +63,7 @@ impl Runner {
         }
 
         // Take what only the running deployment can tell, and take it down.
-        let mut retry = attempt.retry(case, &mut world, &end).await;
-        if retry.is_none() && round.is_crowded && self.is_only_late(index, case, &mut world, &end).await {
-            retry = Retry::after_late_step(&end);
-        }
+        let mut retry = self.find_retry(attempt, case, round, &load, &mut world, &end).await;
         self.gather_evidence(&mut world).await;
         if self.cancel.is_cancelled() {
             retry = None;
@@ -75,12 +75,12 @@ impl Runner {
         let mut result = ScenarioResult { retried: attempt.reason.clone(), ..self.result(case, end.outcome.clone(), began) };
         complete_result(case, &mut world, end, &mut result);
         self.close_evidence(world.evidence(), &mut result).await;
-        attempt.keep_earlier_loss(&mut result);
+        attempt.keep_what_was_seen_earlier(&mut result);
         if retry.is_none() && !self.cancel.is_cancelled() {
             retry = Retry::after_long_outage(round, &result);
         }
         match retry {
-            Some(retry) => Err(self.run_again(attempt, retry)),
+            Some(retry) => Err(self.run_again(attempt, retry, &result)),
             None => Ok(self.finish(index, result, world, &teardown)),
         }
     }
@@ -99,6 +99,29 @@ impl Runner {
             Ok(tick) => end.tick = tick,
             Err(failure) => end.fail(failure),
         }
+    }
+
+    async fn find_retry(
+        &self,
+        attempt: &Attempt,
+        case: &Case,
+        round: &Round<'_>,
+        load: &Meter,
+        world: &mut World,
+        end: &End,
+    ) -> Option<Retry> {
+        // A mutant is meant to fail, and its baseline has passed under the same load.
+        let may_be_our_load = round.is_crowded && case.mutant.is_none();
+        let overload = load.overload().filter(|_| may_be_our_load);
+        if let Some(retry) = attempt.retry(case, world, end, overload.as_deref()).await {
+            return Some(retry);
+        }
+        if !may_be_our_load || !self.is_only_late(attempt.index, case, world, end).await {
+            return None;
+        }
+        // This leaves the warnings about the whole run in the world, and the next attempt keeps them.
+        self.earn_tick(attempt.index, case, world, &mut End::new(Outcome::Passed)).await;
+        Retry::after_late_step(end)
     }
 
     async fn gather_evidence(&self, world: &mut World) {
@@ -130,9 +153,9 @@ impl Runner {
         }
     }
 
-    fn run_again(&self, attempt: &Attempt, retry: Retry) -> Attempt {
+    fn run_again(&self, attempt: &Attempt, retry: Retry, result: &ScenarioResult) -> Attempt {
         self.emit(Event::StepStarted { index: attempt.index, text: retry.status().to_owned() });
-        attempt.next(retry)
+        attempt.next(retry, result)
     }
 
     fn finish(&self, index: usize, result: ScenarioResult, world: World, teardown: &Teardown<'_>) -> ScenarioResult {

@@ -12,6 +12,7 @@ mod end;
 mod experiment;
 mod files;
 mod keeping;
+mod load;
 mod mistakes;
 mod other_findings;
 mod refusals;
@@ -22,7 +23,10 @@ mod trial;
 
 pub use crate::scenario::case::{Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant};
 use crate::{
-    base::{open_files, wait::Waiting},
+    base::{
+        open_files,
+        wait::{Waiting, pause},
+    },
     report::{Event, evidence::Store},
     scenario::case::order_on,
     survival::traffic::Progress,
@@ -34,6 +38,7 @@ pub(crate) use dry_run::dry_run;
 pub(crate) use experiment::{Executor, Experiment, Experiments};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 pub use keeping::{Keeping, Kept};
+use load::Throttle;
 pub(crate) use mistakes::Challenge;
 pub(crate) use other_findings::add_other_findings;
 pub(crate) use side_checks::mark_untried;
@@ -125,8 +130,10 @@ impl Runner {
         let mut running = FuturesUnordered::new();
         let mut results = vec![None; cases.len()];
         let mut weight = 0;
+        let mut throttle = Throttle::up_to(jobs);
         loop {
-            while weight < jobs
+            throttle.update();
+            while weight < throttle.jobs
                 && running.len() < most_running
                 && !self.cancel.is_cancelled()
                 && let Some((index, own)) = waiting.pop_front()
@@ -136,7 +143,11 @@ impl Runner {
                 weight += own;
                 running.push(async move { (index, own, self.case(&attempts[index], &cases[index], round).await) });
             }
-            let Some((index, own, result)) = running.next().await else { break };
+            let ended = tokio::select! {
+                ended = running.next() => ended,
+                () = pause(load::PERIOD), if !waiting.is_empty() => continue,
+            };
+            let Some((index, own, result)) = ended else { break };
             weight -= own;
             if let Ok(result) = &result {
                 finished(attempts[index].index, result);

@@ -48,8 +48,7 @@ impl Runner {
 
     /// Whether a time is all that the scenario has missed. The steps after the late one run for this, so that a repetition hides no loss.
     pub(super) async fn is_only_late(&self, index: usize, case: &Case, world: &mut World, end: &End) -> bool {
-        // A mutant is meant to fail, and its baseline has passed under the same load.
-        if case.mutant.is_some() || !end.is_due_to(Circumstance::Late) {
+        if !end.is_due_to(Circumstance::Late) {
             return false;
         }
         let (Ok(steps), Some(late)) = (binding::bind(case), end.last_step) else { return false };

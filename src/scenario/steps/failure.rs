@@ -24,6 +24,8 @@ pub struct Failure {
     fix: Option<Box<Fix>>,
     /// The fault is not one that the guarantee is about.
     is_blocked: bool,
+    /// Acknowledged writes are missing, which no repetition excuses.
+    has_loss: bool,
     circumstance: Option<Circumstance>,
 }
 
@@ -34,6 +36,8 @@ pub(crate) enum Circumstance {
     Stall,
     /// A time limit was exceeded, perhaps by the load of other scenarios. It counts only if the scenario ran alone.
     Late,
+    /// A wait ended without the expected thing. If the run overloaded the machine, the scenario runs once more.
+    Timeout,
     /// An upgrade has no data to keep.
     OldManifestsDoNotRun,
     /// The manifests cannot be built, so nothing was deployed.
@@ -130,7 +134,16 @@ impl Failure {
     }
 
     fn of(why: Why) -> Self {
-        Self { why, places: Vec::new(), cause: None, fix: None, findings: Box::default(), is_blocked: false, circumstance: None }
+        Self {
+            why,
+            places: Vec::new(),
+            cause: None,
+            fix: None,
+            findings: Box::default(),
+            is_blocked: false,
+            has_loss: false,
+            circumstance: None,
+        }
     }
 
     /// The same violation with the causes that the rules found. Their lines replace any other.
@@ -199,11 +212,23 @@ impl Failure {
         Self::violated(message).due_to(Some(Circumstance::Late))
     }
 
-    /// As [`Self::undecided_if`], where the reason is a stall of the machine.
+    /// For a violation that depends on time. It is no verdict if the machine stalled.
     #[must_use]
     pub(crate) fn stalled_if(self, stall: Option<String>) -> Self {
-        let circumstance = (self.is_violation() && stall.is_some()).then_some(Circumstance::Stall);
-        self.undecided_if(stall).due_to(circumstance)
+        if !self.is_violation() {
+            return self;
+        }
+        let circumstance = if stall.is_some() { Circumstance::Stall } else { self.circumstance.unwrap_or(Circumstance::Timeout) };
+        self.undecided_if(stall).due_to(Some(circumstance))
+    }
+
+    #[must_use]
+    pub(crate) fn with_loss_if(self, has_loss: bool) -> Self {
+        Self { has_loss, ..self }
+    }
+
+    pub(crate) fn has_loss(&self) -> bool {
+        self.has_loss
     }
 
     /// The manifests lack the whole workload that the guarantee is about: `no container runs Sentinel`. A missing field is a violation.
@@ -322,7 +347,8 @@ impl From<Unsupported> for Failure {
 /// A timeout is a violation, unless no poll finished.
 impl From<TimedOut> for Failure {
     fn from(timed_out: TimedOut) -> Self {
-        if timed_out.blind { Self::broken(timed_out.to_string()) } else { Self::violated(timed_out.to_string()) }
+        let failure = if timed_out.blind { Self::broken(timed_out.to_string()) } else { Self::violated(timed_out.to_string()) };
+        failure.due_to(Some(Circumstance::Timeout))
     }
 }
 

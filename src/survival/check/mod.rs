@@ -82,6 +82,10 @@ pub(crate) fn check(observation: &Observation) -> Checked {
 }
 
 impl SymptomKind {
+    pub(crate) fn is_loss(&self) -> bool {
+        matches!(self, Self::Lost { .. } | Self::LostInFlight { .. })
+    }
+
     pub(crate) fn depends_on_time(&self) -> bool {
         match self {
             Self::Unhealthy(problem) | Self::NotRecovered(problem) => problem.kind >= ProblemKind::NotReady,

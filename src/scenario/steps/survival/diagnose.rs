@@ -60,7 +60,7 @@ pub(in crate::scenario::steps) async fn unhealthy(world: &mut World, run: &Run, 
 /// The failure for writes that were read back and are missing.
 pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen: String) -> Failure {
     let mut symptoms = check(&run.observation.borrow()).symptoms;
-    symptoms.retain(|symptom| matches!(symptom.kind, SymptomKind::Lost { .. } | SymptomKind::LostInFlight { .. }));
+    symptoms.retain(|symptom| symptom.kind.is_loss());
     for symptom in &mut symptoms {
         if let SymptomKind::LostInFlight { shard, two_masters: true } = symptom.kind
             && lost_earlier_writes(&run.observation.borrow(), shard)
@@ -68,7 +68,7 @@ pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen:
             symptom.kind = SymptomKind::Lost { shard };
         }
     }
-    let failure = world.with_findings(run, Failure::violated(seen), symptoms).await;
+    let failure = world.with_findings(run, Failure::violated(seen).with_loss_if(true), symptoms).await;
     world.stage.blame_persistence(failure)
 }
 

@@ -113,7 +113,12 @@ async fn finish(world: &mut World, run: &Run) -> Step<(Observation, Checked)> {
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
     let checked = check(&observation);
     if let Some(reason) = &checked.undecided {
-        return Err(Failure::broken(reason).due_to(checked.stalled.then_some(crate::scenario::steps::Circumstance::Stall)));
+        let loss = checked.symptoms.iter().find(|symptom| symptom.kind.is_loss() && symptom.severity == Severity::Error);
+        let message =
+            loss.filter(|loss| !reason.contains(&loss.text)).map_or_else(|| reason.clone(), |loss| format!("{reason}; {}", loss.text));
+        return Err(Failure::broken(message)
+            .with_loss_if(loss.is_some())
+            .due_to(checked.stalled.then_some(crate::scenario::steps::Circumstance::Stall)));
     }
     if checked.recovered == Some(false) || !observation.before.problems.is_empty() {
         needs_all_tools(&observation, plan)?;

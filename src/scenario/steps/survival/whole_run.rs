@@ -53,8 +53,7 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
 
 /// Whether it is a loss that the scenario or the settings allow. The checker makes a warning of the latter.
 fn is_allowed_loss(symptom: &Symptom, scenario_allows_loss: bool) -> bool {
-    let is_loss = matches!(symptom.kind, SymptomKind::Lost { .. } | SymptomKind::LostInFlight { .. });
-    is_loss && (scenario_allows_loss || symptom.severity == Severity::Warning)
+    symptom.kind.is_loss() && (scenario_allows_loss || symptom.severity == Severity::Warning)
 }
 
 /// Whether the run has shown it. A stall of the machine may have caused what no rule explains.
