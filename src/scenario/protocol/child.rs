@@ -1,7 +1,7 @@
 //! Starts a run and reads its reply.
 
-use super::{DecodeError, Message, Request, Results, TestOutcome, VERSION, decode};
-use crate::{base::trust::Trust, report::inert, targets::image::NODE_IMAGE, verdicts::Exit};
+use super::{DecodeError, Message, Request, Results, TestOutcome, decode};
+use crate::{base::trust::Trust, report::inert, verdicts::Exit};
 use anyhow::Context as _;
 use std::{
     env,
@@ -121,9 +121,7 @@ impl Ended {
         // A panic that was caught may be anywhere in the log.
         let first = if self.exit == Some(Exit::Bug) { 0 } else { self.log.len().saturating_sub(LAST_LINES) };
         let lines = ["it gave no report"].into_iter().chain(self.log[first..].iter().map(String::as_str));
-        // A program that knows requests replies even to a wrong command line.
-        let remedy = format!("Docker's image may hold an older build of this program; run `docker image rm {NODE_IMAGE}:{VERSION}`");
-        lines.chain((self.exit == Some(Exit::Usage)).then_some(remedy.as_str())).collect::<Vec<_>>().join("\n")
+        lines.collect::<Vec<_>>().join("\n")
     }
 }
 
@@ -153,11 +151,6 @@ mod tests {
     async fn without_a_reply_the_log_is_shown() {
         let ended = printing(&[], "error: unexpected argument").await.0.unwrap();
         assert!(ended.results.is_none() && ended.error.is_none() && ended.failure().ends_with("\nerror: unexpected argument"), "{ended:?}");
-    }
-
-    #[test]
-    fn a_usage_error_without_a_reply_names_the_old_image() {
-        assert!(Ended { exit: Some(Exit::Usage), ..Ended::default() }.failure().contains("docker image rm redis-conformance-node:"));
     }
 
     #[rstest::rstest]
