@@ -1,5 +1,6 @@
 //! Tells the workloads that make up a Redis from those that run beside it.
 
+use super::roles::clients::may_name_outside_host;
 use crate::{
     base::products,
     manifest::{Container, Index, ManifestSet, Object, Roles, Workload, compose::Restart, is_built_in, roles::Redis},
@@ -20,9 +21,10 @@ impl ManifestSet {
         self.objects.iter().filter(|object| object.starts_pods() && !parts.contains(&object.key())).collect()
     }
 
-    /// Those of them that run once with the tools of Redis, and name this Redis or may form its Cluster.
+    /// Those of them that run once with the tools of Redis, and name this Redis or may form its Cluster. They name no outside host.
     pub(crate) fn setting_redis_up(&self, roles: &Roles) -> Vec<&Object> {
         let is_cluster = roles.redis.iter().any(Redis::is_cluster);
+        let index = Index::of(self);
         let mut jobs = Vec::new();
         for workload in self.beside_redis(roles).into_iter().filter_map(Workload::of) {
             let object = workload.object;
@@ -31,7 +33,8 @@ impl ManifestSet {
             let spec = object.json["spec"].to_string().to_lowercase();
             let forms_cluster = is_cluster && ["--cluster", "cluster meet"].iter().any(|words| spec.contains(words));
             let is_for_it = forms_cluster || roles.clients.iter().any(|client| client.id.workload == object.key());
-            if runs_once && has_tools && is_for_it {
+            let sets_it_up = runs_once && has_tools && is_for_it;
+            if sets_it_up && !workload.containers().any(|container| may_name_outside_host(&index, &container)) {
                 jobs.push(object);
             }
         }

@@ -5,7 +5,7 @@ pub(in crate::manifest) mod configured;
 pub(in crate::manifest) mod settings;
 
 use super::{ServicePort, environment::Variable, mounted::File};
-use crate::manifest::{Container, ObjectKey, Place, json::list};
+use crate::manifest::{Container, Index, ObjectKey, Place, json::list};
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 
@@ -89,6 +89,22 @@ pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], fil
     found
 }
 
+/// Whether a container names a domain or an IP address outside its namespace. A file name with two dots counts too.
+pub(in crate::manifest) fn may_name_outside_host(set: &Index<'_>, container: &Container<'_>) -> bool {
+    let environment = set.environment(container);
+    let files = set.mounted_files(container);
+    let mut hosts = texts(container, &environment, &files).flat_map(|text| address::Address::within(text, false)).flat_map(|one| one.hosts);
+    hosts.any(|(host, port)| is_outside(&host, port, container.workload.object.namespace()))
+}
+
+fn is_outside(host: &str, port: Option<u16>, namespace: &str) -> bool {
+    let name = host.trim_matches('.').trim_end_matches(".cluster.local").trim_end_matches(".svc");
+    let is_domain = name.matches('.').count() + usize::from(port.is_some()) >= 2 || host.contains(".svc");
+    let is_in_namespace = name.rsplit('.').next() == Some(namespace);
+    let is_pod_of_service = name.split_once('.').is_some_and(|(pod, rest)| pod.ends_with(char::is_numeric) && !rest.contains('.'));
+    is_domain && !is_in_namespace && !is_pod_of_service && name != "127.0.0.1"
+}
+
 fn texts<'a>(container: &Container<'a>, environment: &'a [Variable], files: &'a [File]) -> impl Iterator<Item = &'a str> {
     let variables = environment.iter().filter_map(|variable| variable.value.as_deref());
     let arguments = list(container.json, "/command").iter().chain(list(container.json, "/args")).filter_map(Value::as_str);
@@ -139,6 +155,24 @@ mod tests {
         let key = ObjectKey { kind: "Service".to_owned(), namespace: "a".to_owned(), name: "redis".to_owned() };
         let service = ServicePort { key, port: 6379, headless: true, pointer: String::new(), tls: false };
         assert_eq!(Services::of([service].into_iter()).find(host, from).is_some(), leads);
+    }
+
+    #[rstest]
+    #[case("redis-cli -h redis SET user:1 a; echo wait...; sh seed.sh", true)]
+    #[case("redis-cli -h redis.default.svc.cluster.local PING redis-0.redis:6379", true)]
+    #[case("redis-cli -h cache.prod.example --scan | xargs redis-cli -h redis DEL", false)]
+    #[case("redis-cli -h redis REPLICAOF 192.0.2.1 6379", false)]
+    #[case("redis-cli -u redis://old.example:6379 FLUSHALL", false)]
+    fn a_job_that_names_an_outside_host_does_not_only_set_redis_up(#[case] script: &str, #[case] sets_up: bool) {
+        let yaml = "
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: redis, labels: {app: redis}}, spec: {containers: [{name: c, image: redis}]}}
+---
+{apiVersion: batch/v1, kind: Job, metadata: {name: seed}, spec: {template: {spec: {restartPolicy: Never, containers: [
+  {name: c, image: redis, env: [{name: REDIS_HOST, value: redis}], command: [sh, -c, 'SCRIPT']}]}}}}";
+        let set = ManifestSet::parse(&yaml.replace("SCRIPT", script), "a.yaml").expect("manifests");
+        assert_eq!(set.setting_redis_up(&Roles::of(&set)).len(), usize::from(sets_up));
     }
 
     #[rstest]
