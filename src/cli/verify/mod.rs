@@ -93,7 +93,7 @@ pub(super) struct Verify {
     keep: bool,
 
     /// Start nothing, and list what a run would start. Name every unknown step, missing section and missing object, and exit with 2 if there is one.
-    #[arg(long, conflicts_with_all = ["request", "keep", "reports", "format"])]
+    #[arg(long, conflicts_with_all = ["request", "keep", "format"])]
     pub(super) dry_run: bool,
 
     /// Exit with 4 if anything could not be tested.
@@ -216,7 +216,7 @@ impl Verify {
         if self.data_size.is_some() && !Event::ALL.iter().any(|event| event.uses_data_size() && self.takes(*event, &config)) {
             return Err(Problem::usage("--data-size needs an event that uses it: add --event restart-at-capacity or --event disk-full"));
         }
-        self.reports.iter().try_for_each(ReportFile::check).map(|()| what)
+        self.reports.iter().filter(|_| !self.dry_run).try_for_each(ReportFile::check).map(|()| what)
     }
 
     /// The files that reports go to.
@@ -269,6 +269,9 @@ impl Verify {
                 let coverage = Coverage::of(&subject.system, documents.remove(&subject.system.name).unwrap_or_default());
                 mistakes.extend(dry_run(subject, &own, &coverage).await.map_err(anyhow::Error::from)?);
                 subject.remarks().iter().for_each(|remark| print_error(&format!("note: {remark}")));
+            }
+            for report in &self.reports {
+                print_error(&format!("note: a dry run has no verdict, so {} is not written", report.path.display()));
             }
             let count =
                 |is_draft: bool| cases.iter().filter(|case| case.repetition == 1 && case.scenario.steps.is_empty() == is_draft).count();

@@ -107,6 +107,14 @@ pub enum SpecError {
         /// What is wrong and what to write instead.
         problem: String,
     },
+    /// A line that was meant as a step would not run.
+    #[error("{place}: {problem}")]
+    LostStep {
+        /// Where.
+        place: Place,
+        /// The line, and what to write instead.
+        problem: String,
+    },
     /// A folder without any feature.
     #[error("{} holds no .feature file", .0.display())]
     Empty(PathBuf),
@@ -143,7 +151,7 @@ impl Written {
         let offset = text.lines().skip(lost.below).position(|line| line.split_whitespace().eq(lost.text.split_whitespace()));
         let line = lost.below + offset.map_or(0, |offset| offset + 1);
         let problem = format!("{} {}", syntax::quoted(lost.text), lost.problem);
-        Err(SpecError::Form { place: place_in(&self.file, gherkin::LineCol { line, col: 0 }), problem })
+        Err(SpecError::LostStep { place: place_in(&self.file, gherkin::LineCol { line, col: 0 }), problem })
     }
 }
 

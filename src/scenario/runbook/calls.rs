@@ -1,22 +1,129 @@
-//! Finds the calls of `kubectl` in a script without running it. What only the shell can tell is left to the run.
+//! Finds the calls of `kubectl` in a script, and in the scripts that it names, without running them.
 
-use super::verbs::unsupported;
+use super::verbs::{has_variable_verb, unsupported};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    str::Chars,
+};
 
 /// Words that may stand before the name of a program.
-const PREFIXES: [&str; 12] = ["if", "then", "elif", "else", "while", "until", "do", "!", "{", "time", "sudo", "exec"];
+const PREFIXES: &str = "if then elif else while until do ! { {} time sudo exec env command nohup timeout watch xargs";
+const SHELLS: [&str; 4] = ["sh", "bash", "source", "."];
+/// They run commands that no shell script holds.
+const RUNNERS: [&str; 8] = ["eval", "just", "make", "node", "npm", "python", "python3", "task"];
+/// The most bytes of a script that is read.
+const LONGEST: u64 = 1 << 20;
+/// The most substitutions within each other that are read.
+const DEEPEST: usize = 16;
 
-/// One message for each call that the built-in `kubectl` would refuse.
-pub(crate) fn unsupported_calls(script: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for words in commands(&without_here_documents(script)).iter().filter_map(|command| shlex::split(command)) {
-        let skipped = words.iter().take_while(|word| PREFIXES.contains(&word.as_str()) || word.contains('=')).count();
-        if let [program, arguments @ ..] = &words[skipped..]
-            && program == "kubectl"
-        {
-            found.extend(unsupported(arguments));
+/// What the text of a script shows about its calls.
+#[derive(Default)]
+pub(crate) struct Calls {
+    /// One message for each call that the built-in `kubectl` would refuse.
+    pub(crate) unsupported: Vec<String>,
+    /// What only a run can tell. Each continues "cannot tell".
+    pub(crate) unknown: Vec<String>,
+}
+
+impl Calls {
+    /// `folder` is where the script runs, if that exists before the run. Only files below it or the repository's `root` are read.
+    pub(crate) fn of(script: &str, root: &Path, folder: Option<&Path>) -> Self {
+        Reader { root, folder: folder.map(Into::into), read: BTreeSet::new() }.script(script)
+    }
+
+    fn of_unread(program: &str) -> Self {
+        Self { unknown: vec![format!("how `{program}` calls kubectl, if it does")], ..Self::default() }
+    }
+}
+
+struct Reader<'p> {
+    root: &'p Path,
+    folder: Option<PathBuf>,
+    /// Scripts may call each other.
+    read: BTreeSet<PathBuf>,
+}
+
+impl Reader<'_> {
+    fn script(&mut self, script: &str) -> Calls {
+        let mut all = Calls::default();
+        for words in commands(&mut without_here_documents(script).chars(), None, 0).iter().filter_map(|command| shlex::split(command)) {
+            let skipped = words.iter().take_while(|word| is_prefix(word)).count();
+            if let [program, arguments @ ..] = &words[skipped..] {
+                let calls = self.command(program, arguments);
+                all.unsupported.extend(calls.unsupported);
+                all.unknown.extend(calls.unknown);
+            }
+        }
+        all
+    }
+
+    fn command(&mut self, program: &str, arguments: &[String]) -> Calls {
+        let is_shell = SHELLS.contains(&program.rsplit('/').next().unwrap_or(program));
+        let operand = arguments.iter().position(|word| !word.starts_with('-') && word != "pipefail");
+        match (program, operand) {
+            ("kubectl", _) if has_variable_verb(arguments) => {
+                Calls { unknown: vec!["which verb of kubectl a variable holds".into()], ..Calls::default() }
+            }
+            ("kubectl", _) => Calls { unsupported: Vec::from_iter(unsupported(arguments)), ..Calls::default() },
+            ("cd" | "pushd", _) => {
+                self.folder = operand.and_then(|index| self.resolve(&arguments[index]));
+                Calls::default()
+            }
+            (_, Some(index)) if is_shell && arguments[..index].iter().any(|flag| flag.ends_with('c')) => self.script(&arguments[index]),
+            (_, Some(index)) if is_shell => self.file(&arguments[index]),
+            _ if program.contains('/') => self.file(program),
+            _ if is_shell || program.starts_with('$') || RUNNERS.contains(&program) => Calls::of_unread(program),
+            _ => Calls::default(),
         }
     }
-    found
+
+    fn resolve(&self, name: &str) -> Option<PathBuf> {
+        let below_root = ["$REPOSITORY_ROOT", "${REPOSITORY_ROOT}"].iter().find_map(|variable| name.strip_prefix(variable));
+        let path = match below_root {
+            Some(rest) => self.root.join(rest.trim_start_matches('/')),
+            None => self.folder.as_ref()?.join(name),
+        };
+        let path = path.canonicalize().ok()?;
+        let mut allowed = self.folder.as_deref().into_iter().chain([self.root]).filter_map(|folder| folder.canonicalize().ok());
+        allowed.any(|folder| path.starts_with(folder)).then_some(path)
+    }
+
+    fn file(&mut self, name: &str) -> Calls {
+        let Some(path) = self.resolve(name) else { return Calls::of_unread(name) };
+        let Some(text) = shell_script(&path) else { return Calls::of_unread(name) };
+        if !self.read.insert(path) {
+            return Calls::default();
+        }
+        let folder = self.folder.clone();
+        let mut calls = self.script(&text);
+        self.folder = folder;
+        // A script with subcommands may serve other purposes too.
+        let has_subcommands = text.lines().any(|line| line.trim_start().starts_with("case "));
+        for message in std::mem::take(&mut calls.unsupported) {
+            if has_subcommands {
+                calls.unknown.push(format!("whether {name} comes to this call: {message}"));
+            } else {
+                calls.unsupported.push(format!("in {name}: {message}"));
+            }
+        }
+        calls
+    }
+}
+
+/// A keyword, an assignment, or a program that starts another, with its flags and numbers.
+fn is_prefix(word: &str) -> bool {
+    PREFIXES.split(' ').any(|prefix| prefix == word)
+        || word.contains('=')
+        || word.starts_with(|first: char| first == '-' || first.is_numeric())
+}
+
+fn shell_script(path: &Path) -> Option<String> {
+    path.metadata().ok().filter(|file| file.is_file() && file.len() <= LONGEST)?;
+    let text = fs::read_to_string(path).ok()?;
+    let interpreter = text.lines().next().filter(|line| line.starts_with("#!"));
+    interpreter.is_none_or(|line| line.split(' ').any(|word| word.ends_with("sh"))).then_some(text)
 }
 
 fn without_here_documents(script: &str) -> String {
@@ -32,15 +139,25 @@ fn without_here_documents(script: &str) -> String {
     kept.join("\n").replace("\\\n", " ")
 }
 
-/// The script cut at each operator outside quotes, without its comments.
-fn commands(script: &str) -> Vec<String> {
+/// The script cut at each operator outside quotes, without its comments, up to the `end` of a substitution.
+fn commands(letters: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec<String> {
     let mut all = Vec::new();
     let mut command = String::new();
     let mut quote = None;
-    let mut letters = script.chars();
     while let Some(letter) = letters.next() {
         match (letter, quote) {
             ('\\', None | Some('"')) => command.extend([letter].into_iter().chain(letters.next())),
+            (_, None) if Some(letter) == end => break,
+            ('(' | '`', None | Some('"')) if depth < DEEPEST && (letter == '`' || command.ends_with('$')) => {
+                let is_arithmetic = letters.as_str().starts_with('(');
+                let inner = commands(letters, Some(if letter == '`' { '`' } else { ')' }), depth + 1);
+                all.extend(inner.into_iter().filter(|_| !is_arithmetic));
+                command.push_str(if letter == '`' { "$…" } else { "…" });
+            }
+            ('(', None) if depth < DEEPEST => {
+                all.push(std::mem::take(&mut command));
+                all.extend(commands(letters, Some(')'), depth + 1));
+            }
             ('#', None) if command.is_empty() || command.ends_with(' ') => {
                 letters.find(|letter| *letter == '\n');
                 all.push(std::mem::take(&mut command));
@@ -62,7 +179,11 @@ mod tests {
     use super::*;
     use proptest::{collection::vec, sample::select};
 
-    const LINES: [(&str, usize); 9] = [
+    const LINES: [(&str, usize); 13] = [
+        ("echo \"a $(kubectl top pod \"$(kubectl cordon b)\") `kubectl drain b`\"", 3),
+        ("echo '$(kubectl top pod)' \"\\$(kubectl top pod) $((1 + 2)); kubectl top\"", 0),
+        ("timeout 5 bash -ec 'kubectl drain b'", 1),
+        ("kubectl -n $(echo a) drain b", 1),
         ("kubectl -n a \\\n  drain b", 1),
         ("a=$(kubectl top pod) && kubectl rollout undo sts/a", 2),
         ("if kubectl patch sts a --type json -p '[]'; then true; fi", 1),
@@ -80,7 +201,7 @@ mod tests {
         #[test]
         fn each_unsupported_call_is_found_and_no_other(lines in vec(select(&LINES[..]), 0..5)) {
             let (texts, counts): (Vec<&str>, Vec<usize>) = lines.into_iter().unzip();
-            assert_eq!(unsupported_calls(&texts.join("\n")).len(), counts.iter().sum::<usize>());
+            assert_eq!(Calls::of(&texts.join("\n"), Path::new("."), None).unsupported.len(), counts.iter().sum::<usize>());
         }
     }
 }

@@ -16,8 +16,9 @@ mod verbs;
 mod wire;
 
 pub use blocks::{Block, Document, MarkdownError, Row, Table};
-pub(crate) use calls::unsupported_calls;
+pub(crate) use calls::Calls;
 pub use front::Front;
+pub(crate) use output::LEFT_OUT;
 pub use run::{Ended, Runbook, RunbookError, RunbookOutput};
 pub(crate) use scope::Scope;
 pub use server::{KubectlCall, Trouble};

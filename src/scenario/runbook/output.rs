@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 
 /// Bytes kept of the beginning, and again of the end.
 const KEPT: usize = 256 * 1024;
+/// Ends the line that stands for the middle.
+pub(crate) const LEFT_OUT: &str = " bytes left out here]\n";
 
 /// Keeps both ends of what is written to it.
 #[derive(Clone, Debug, Default)]
@@ -28,7 +30,7 @@ impl Bounded {
     pub(super) fn text(&self) -> String {
         let mut bytes = self.beginning.clone();
         if self.left_out > 0 {
-            bytes.extend_from_slice(format!("\n[{} bytes left out here]\n", self.left_out).as_bytes());
+            bytes.extend_from_slice(format!("\n[{}{LEFT_OUT}", self.left_out).as_bytes());
         }
         bytes.extend(&self.end);
         String::from_utf8_lossy(&bytes).into_owned()

@@ -12,7 +12,7 @@ use crate::{
         ManifestError,
         inventory::{Candidate, Deployment, Inventory, OnBuildError},
     },
-    plan::spec::{Document, System, SystemError},
+    plan::spec::{Document, SpecError, System, SystemError},
     scenario::{
         case::{Parts, Subject},
         problem::Problem,
@@ -161,7 +161,10 @@ impl Selection {
         let is_built_in = config.built_ins.find(name).is_some();
         if let Some(paths) = config.systems.own.get(name) {
             let manifests = self.manifests_given().unwrap_or(&paths.manifests).to_owned();
-            let (documents, mut remarks) = Document::read_all_with_remarks(&paths.features, root).map_err(anyhow::Error::from)?;
+            let (documents, mut remarks) = Document::read_all_with_remarks(&paths.features, root).map_err(|error| match error {
+                lost @ SpecError::LostStep { .. } => Problem::usage(lost),
+                other => Problem::from(anyhow::Error::from(other)),
+            })?;
             remarks.extend(is_built_in.then(|| {
                 format!(
                     "the built-in guarantees of {name} were not tested: the config file has a system of that name; rename it to test both"

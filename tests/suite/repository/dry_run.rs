@@ -66,3 +66,27 @@ fn an_object_is_looked_for_in_the_manifests_of_its_scenario(#[case] steps: &str,
     repository.write(&[("k8s/kustomization.yaml", "resources: [redis.yaml]\n"), ("k8s/overlays/web/web.yaml", SERVICE)]);
     repository.run("verify shop --dry-run").is(exit, &[if exit == 0 { "no mistakes" } else { "features/shop.feature:" }]);
 }
+
+#[rstest]
+#[case::substitution(r#"echo \"$(kubectl top pod)\""#, 2, "kubectl top is not supported")]
+#[case::script("bash outer.sh", 2, "in outer.sh: in ./inner.sh: kubectl drain is not supported")]
+#[case::subcommand("$REPOSITORY_ROOT/tool.sh status", 0, "a dry run cannot tell whether")]
+#[case::unread("make drain", 0, "a dry run cannot tell how `make` calls kubectl")]
+#[case::variable("kubectl $VERB", 0, "a dry run cannot tell which verb")]
+fn a_hidden_call_of_kubectl_is_named_or_left_to_the_run(#[case] command: &str, #[case] exit: i32, #[case] expected: &str) {
+    let repository =
+        shop(&format!("Given Redis runs\nWhen the command \"{command}\" is run on this machine\nThen the answer is a success"));
+    repository.write(&[
+        ("outer.sh", "./inner.sh"),
+        ("inner.sh", "kubectl drain a\n./outer.sh"),
+        ("tool.sh", "case $1 in\ndrain) kubectl drain a ;;\nesac"),
+    ]);
+    repository.run("verify shop --dry-run").is(exit, &[expected]);
+}
+
+#[test]
+fn a_dry_run_takes_the_reports_of_a_run_and_writes_none() {
+    let repository = shop("Given the manifests\nThen the pod is called redis");
+    repository.run("verify shop --dry-run --report json=a.json").is(0, &["a.json is not written"]);
+    repository.shell("test ! -e a.json").passes();
+}

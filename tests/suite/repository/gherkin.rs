@@ -65,3 +65,8 @@ fn the_dry_run_refuses_what_the_run_refuses(#[case] steps: &str, #[case] expecte
     repository.run("verify shop --dry-run").is(2, &[expected]);
     repository.run("verify shop --format json").is(3, &[expected]);
 }
+
+#[test]
+fn a_lost_step_ends_a_run_as_it_ends_a_dry_run() {
+    shop("when Redis is killed\nThen the pod is called redis").run("verify shop").is(2, &["looks like a step"]);
+}

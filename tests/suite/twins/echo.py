@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Answers as the query says: `status`, `body`, `coding`, `wait` in seconds, and any other name as a header."""
+"""Answers as the query says: `status`, `body`, `coding`, `wait` in seconds, a line to `log`, and any other name as a header."""
 
 import gzip
 import time
@@ -13,6 +13,8 @@ class Echo(BaseHTTPRequestHandler):
         pairs = parse_qsl(urlsplit(self.path).query)
         query = dict(pairs)
         body = query.get("body", "").encode()
+        if "log" in query:
+            print(query["log"], flush=True)
         time.sleep(float(query.get("wait", 0)))
         self.send_response(int(query.get("status", 200)))
         if "coding" in query:

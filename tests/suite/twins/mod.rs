@@ -10,6 +10,8 @@ const USUAL_COMMANDS: &str = "ACL BLPOP CLIENT CLUSTER CONFIG DBSIZE DEL EVAL EX
 const RESET: &str = "FLUSHALL; ACL SETUSER shop reset on >made-up-2 ~* +@all; CONFIG RESETSTAT; \
     CONFIG SET maxmemory 0 maxmemory-clients 0 maxmemory-policy noeviction save '' masteruser '' lazyfree-lazy-expire no \
     notify-keyspace-events '' slowlog-log-slower-than -1";
+/// Checks only read it.
+const COMPOSE: &str = "{services: {redis: {image: 'redis:7', ports: ['6379:6379']}, web: {image: web}}, volumes: {data: null}}";
 
 struct Twin {
     line: usize,
@@ -74,6 +76,7 @@ async fn a_check_holds_only_where_its_english_is_true(#[values(7, 8)] version: u
     let images = format!("images: {{'registry.example/echo:1': {}/tests/suite/twins/echo.py}}", env!("CARGO_MANIFEST_DIR"));
     fs::write(&config, images)?;
     fs::write(folder.path().join("manifests.yaml"), include_str!("manifests.yaml").replace("VERSION", &version.to_string()))?;
+    fs::write(folder.path().join("compose.yaml"), COMPOSE)?;
     let builder = Deployment::builder(folder.path().join("manifests.yaml")).program(env!("CARGO_BIN_EXE_redis-conformance"));
     let shop = builder.args(["--config"]).args([&config]).start().await?;
     shop.step(format!("When \"INFO\" is sent to Redis\nThen the field \"redis_version\" of the answer matches \"{version}.*\"")).await?;

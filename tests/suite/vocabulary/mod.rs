@@ -269,6 +269,20 @@ fn the_old_master_of_a_shard_rejoins_it() {
 }
 
 #[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn wait_asks_each_shard_that_took_a_write() {
+    let mut steps = "Given Redis runs\n".to_owned();
+    for keys in [&["a", "b", "c"][..], &["a"]] {
+        for key in keys {
+            steps += &format!("When \"SET {key} 1\" is sent to Redis\n");
+        }
+        steps += &format!("And \"WAIT 1 20000\" is sent to Redis\nThen each answer is 1\nAnd the number of answers is {}\n", keys.len());
+    }
+    let manifests = ("redis.yaml", read("fixtures/survival/cluster-six/redis.yaml"));
+    Report::of(&format!("Feature: F\n@A-1\nRule: R\nScenario: s\n{steps}"), manifests, &[]).stands(&["holds"]);
+}
+
+#[test]
 fn a_fixed_address_of_compose_is_not_tested() {
     let master = "master: {image: 'redis:7', networks: {own: {ipv4_address: 10.9.8.7}}}";
     let replica = "replica: {image: 'redis:7', command: redis-server --replicaof 10.9.8.7 6379, networks: [own]}";

@@ -68,6 +68,7 @@ pub(in crate::manifest) use paths::{
 pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of};
 pub(crate) use resolve::project_name;
 use serde_json::{Value, json};
+pub(crate) use service::is_field as is_service_field;
 use std::{
     borrow::Cow,
     collections::BTreeMap,

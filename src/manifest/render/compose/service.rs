@@ -71,7 +71,7 @@ const IGNORED: &str = "blkio_config cap_add cap_drop cgroup cgroup_parent cpu_pe
     pre_stop privileged provider pull_refresh_after read_only runtime security_opt shm_size stop_signal storage_opt sysctls ulimits use_api_socket \
     userns_mode uts volume_driver volumes_from";
 
-pub(super) fn is_field(name: &str) -> bool {
+pub(crate) fn is_field(name: &str) -> bool {
     READ.contains(&name) || HARMLESS.contains(&name) || IGNORED.split(' ').any(|field| field == name) || name.starts_with("x-")
 }
 

@@ -236,6 +236,10 @@ pub(super) fn unsupported(words: &[String]) -> Option<String> {
     }
 }
 
+pub(super) fn has_variable_verb(words: &[String]) -> bool {
+    flags::split_verb(words).is_ok_and(|(verb, _)| verb.contains('$'))
+}
+
 fn unknown(verb: &str) -> Halt {
     let known: Vec<_> = VERBS.iter().map(|(name, _)| *name).collect();
     Halt::NotCarriedOut { what: format!("kubectl {verb}"), instead: format!("it maps {}", known.join(", ")) }

@@ -4,7 +4,7 @@ use crate::{
     manifest::Workload,
     plan::spec::declare,
     scenario::steps::{
-        Step, World, faults,
+        Step, World, earlier_logs, faults,
         stage::{
             live::{container_in, is_terminating, pods_of, restarts},
             names,
@@ -89,7 +89,8 @@ pub(in crate::scenario::steps) async fn start(world: &mut World, workload: &Work
         target.apply(&[scaled]).await?;
         world.stage.note(format!("{key} was scaled from 0 to {replicas}"));
     }
-    world.stage.ready_pods(&key, |_| Ok(true)).await.map(drop)
+    world.stage.ready_pods(&key, |_| Ok(true)).await?;
+    Box::pin(earlier_logs::follow(world)).await
 }
 
 /// The pods of a workload, at least one. They need not be ready any more: Redis may be down on purpose.

@@ -29,6 +29,8 @@ const LIMIT: Duration = Duration::from_secs(300);
 pub(crate) struct LocalCommand {
     runbook: Runbook,
     block: Block,
+    /// As the step has it.
+    script: String,
     target: Arc<dyn Target>,
     folder: PathBuf,
     environment: BTreeMap<String, String>,
@@ -37,8 +39,8 @@ pub(crate) struct LocalCommand {
     reached: Arc<AtomicBool>,
 }
 
-/// Opens a port for the master, and for each port of the Services in its namespace.
-pub(in crate::scenario::steps) async fn local_command(world: &mut World, script: &str) -> Step<LocalCommand> {
+/// Opens a port for the master, and for each port of the Services in its namespace. The `prelude` runs before the script.
+pub(in crate::scenario::steps) async fn local_command(world: &mut World, prelude: &str, script: &str) -> Step<LocalCommand> {
     #[cfg(feature = "docker")]
     if crate::targets::docker::container().is_some() {
         let reason = "the run is in a container, which lacks the programs and files of this machine; use the target local or kind";
@@ -69,7 +71,8 @@ pub(in crate::scenario::steps) async fn local_command(world: &mut World, script:
     Ok(LocalCommand {
         runbook: Runbook::within(std::env::temp_dir(), Scope { is_on_this_machine: true, ..world.stage.scope_of_runbooks() })
             .map_err(|error| Failure::broken(error.to_string()))?,
-        block: Block { place, heading: String::new(), id: None, text: script.to_owned(), edits: Vec::new() },
+        block: Block { place, heading: String::new(), id: None, text: [prelude, script].concat(), edits: Vec::new() },
+        script: script.to_owned(),
         target: world.stage.target_of_runbooks().await?,
         folder,
         environment,
@@ -94,7 +97,7 @@ impl LocalCommand {
         let output = self.runbook.run(&self.block, Arc::clone(&self.target), &self.folder, &self.environment, LIMIT).await;
         let output = output.map_err(|error| Failure::broken(format!("{:#}", anyhow::Error::from(error))))?;
         self.reached.fetch_or(!output.calls.is_empty(), Ordering::Relaxed);
-        let broken = |why: String| Err(Failure::broken(format!("`{}` {why}", self.block.text)));
+        let broken = |why: String| Err(Failure::broken(format!("`{}` {why}", self.script)));
         if let Some(trouble) = output.trouble() {
             return broken(format!("could not be tested: {trouble}"));
         }

@@ -1,10 +1,16 @@
 //! What came back for one request, whatever its kind.
 
-use super::typed::{NIL, Shape, Typed};
+use super::{
+    shell::{self, is_error_of_redis},
+    typed::{NIL, Shape, Typed},
+};
 use crate::{
     base::redact::Redactor,
     manifest::{Object, Place},
-    scenario::steps::words::{Command, Meaning, Nothing, Units},
+    scenario::{
+        runbook::LEFT_OUT,
+        steps::words::{Command, Meaning, Nothing, Scope, Units},
+    },
     survival::traffic::{self, Tree},
 };
 use serde_json::Value;
@@ -12,9 +18,6 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 /// Characters of an answer that a message shows.
 const SHOWN: usize = 400;
-/// How the errors of Redis begin. `redis-cli` prints them, and exits with 0.
-const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECABORT LOADING MASTERDOWN MISCONF MOVED NOAUTH NOGROUP \
-    NOPERM NOQUORUM NOREPLICAS NOSCRIPT OOM READONLY TRYAGAIN WRONGPASS WRONGTYPE";
 /// The codes with which Redis refuses a command, whatever its keys hold.
 const REFUSALS: [&str; 14] = [
     "ask ",
@@ -224,6 +227,8 @@ impl Origin {
             value,
             reply: None,
             gap: None,
+            hidden_error: None,
+            is_of_unknown_key: false,
             standard_error: String::new(),
             headers: Vec::new(),
             took: Duration::ZERO,
@@ -254,6 +259,10 @@ impl Origin {
             answer.status = Status::Error(ErrorOrigin::Request);
             answer.is_expected_error = true;
         }
+        let has_default_count = command.is("ACL|LOG SLOWLOG|GET") && command.bytes().len() == 2;
+        if has_default_count && whole.items().is_some_and(|entries| entries.len() == 10) {
+            answer.gap = Some(format!("these are only the last 10 entries; send \"{command} 1000\""));
+        }
         answer.value.alias = Some(whole.text.clone()).filter(|text| *text != answer.text);
         Answer { text: whole.text.clone(), reply: Some((whole, tree.flat().to_json())), ..answer }
     }
@@ -274,6 +283,13 @@ impl Origin {
 
     /// The answer of a command for a shell.
     pub(super) fn output(&self, code: i32, output: &str, standard_error: &str) -> Answer {
+        let script = if let Kind::Script(script) = &self.kind { script.as_str() } else { "" };
+        let answer = self.printed(code, output, &shell::without_reports(standard_error));
+        let gap = gap_in_output(script, output).filter(|_| answer.status.is_success()).map(Into::into);
+        Answer { hidden_error: shell::hidden_error(script, output, standard_error), gap, ..answer }
+    }
+
+    fn printed(&self, code: i32, output: &str, standard_error: &str) -> Answer {
         if code != 0 {
             return self.answer(Status::Exit(code), &[output, standard_error].concat());
         }
@@ -281,6 +297,9 @@ impl Origin {
         let error = output.lines().map(|line| line.trim_start_matches("(error) ")).find(|line| has_cli && is_error_of_redis(line));
         let status = error.map_or(Status::Exit(0), |error| Status::PrintedError(ErrorOrigin::of(error, None)));
         let mut answer = Answer { standard_error: standard_error.into(), ..self.answer(status, output) };
+        if self.kind.setting().is_some() && answer.text.is_empty() {
+            answer.value = self.setting(None).value;
+        }
         if let Some(value) = self.kind.setting().and_then(|name| answer.text.strip_prefix(&name)) {
             answer.value = Typed { alias: Some(answer.text.clone()), ..self.setting(Some(value.trim())).value };
         }
@@ -291,14 +310,25 @@ impl Origin {
     }
 }
 
+/// Why the output of a script is not the whole answer, and the remedy.
+fn gap_in_output(script: &str, output: &str) -> Option<&'static str> {
+    let last = script.rsplit([';', '&']).next().and_then(Command::of_script);
+    match last {
+        _ if output.contains(LEFT_OUT) => Some("the middle of this long output was not kept; narrow it, for example with grep"),
+        Some(command) if command.scope() == Some(Scope::LastWrite) => {
+            Some("each redis-cli has a new connection, so it waits for no write; send both commands with: is sent to Redis")
+        }
+        Some(command) if command.cursor().is_some() && !output.starts_with("0\n") => {
+            Some("this is only a part of the scan; send the command with: is sent to Redis")
+        }
+        _ => None,
+    }
+}
+
 /// `redis-cli` prints each item on a line. An empty line is nil, and a single one is an empty list.
 fn printed_list(output: &str) -> Tree {
     let item = |line: &str| Tree::Leaf(if line.is_empty() { traffic::Value::Nil } else { traffic::Value::Status(line.into()) });
     Tree::List(output.lines().filter(|_| output != "\n").map(item).collect())
-}
-
-fn is_error_of_redis(line: &str) -> bool {
-    line.split_once(' ').is_some_and(|(first, _)| ERROR_CODES.split(' ').any(|code| code == first))
 }
 
 #[derive(Clone, Debug)]
@@ -313,6 +343,10 @@ pub(in crate::scenario::steps) struct Answer {
     pub(super) reply: Option<(Typed, Value)>,
     /// Why this is not the whole answer, and the remedy.
     pub(super) gap: Option<String>,
+    /// What failed within a shell command, and the remedy.
+    pub(super) hidden_error: Option<String>,
+    /// It lists a key that does not exist, and that no earlier answer has shown.
+    pub(super) is_of_unknown_key: bool,
     /// Of a command that succeeded. It is no part of the answer.
     pub(super) standard_error: String,
     pub(super) headers: Vec<(String, String)>,

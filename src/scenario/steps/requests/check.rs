@@ -2,6 +2,7 @@
 
 use super::{
     Exchange, Requests,
+    answer::Answer,
     form::{no_answer, require_order},
     judge::judge,
     patience, saw,
@@ -21,6 +22,7 @@ use std::time::{Duration, Instant};
 
 /// The shortest time between two repetitions.
 const EVERY: Duration = Duration::from_millis(100);
+const SELF_FULFILLING: &str = "`within` repeated a command that changes its own answer; wait with one that only reads, such as GET or LLEN";
 
 declare!(check: Lasts);
 /// Checks the answers to the last request, or a setting, a log, an object or a file. An error fits only if a step expects it.
@@ -37,7 +39,7 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
     let mut exchange = match &check.subject {
         Subject::Answers(which) => last(world, *which)?,
         Subject::Reading(reading) => {
-            let action = Action::Reading { reading: reading.clone(), may_be_absent: check.is_about_existence() };
+            let action = Action::Reading { reading: reading.clone(), check: Box::new(check.clone()) };
             let request = Request { action, repetition: Repetition::Times(1) };
             let patience = patience(world, Some(&check));
             Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step, was_sent_alone: false }
@@ -76,6 +78,20 @@ fn last(world: &World, which: Which) -> Step<Exchange> {
     Ok(exchange)
 }
 
+/// Whether the request alone would make the check true in the end: `LPOP` empties a list, and `INCR` reaches any number.
+fn works_towards(check: &Check, answer: &Answer) -> bool {
+    const COUNTING: &str = "APPEND HINCRBY INCR INCRBY LPUSH RPUSH ZINCRBY";
+    let commands = match &check.comparison {
+        Comparison::Absent => "BLPOP BRPOP GETDEL LMOVE LPOP RPOP RPOPLPUSH SET SPOP XREADGROUP ZPOPMAX ZPOPMIN",
+        Comparison::Is(wanted) if wanted.text == "0" => "DECR DEL HDEL LREM SADD SETNX SREM UNLINK XACK ZREM",
+        // Only its expiry takes a counter back to 1.
+        Comparison::Is(wanted) if wanted.text != "1" => COUNTING,
+        Comparison::Range(Some(_), None) => COUNTING,
+        _ => return false,
+    };
+    answer.status.is_success() && answer.origin.kind.is(commands)
+}
+
 impl Exchange {
     fn fits(&mut self, check: &Check, world: &World) -> Step<String> {
         self.require_answers()?;
@@ -89,11 +105,14 @@ impl Exchange {
         let (began, slowest) = (Instant::now(), self.answers.iter().map(|answer| answer.took).max().unwrap_or_default());
         self.answers.iter_mut().for_each(|answer| answer.is_expected_error = false);
         let (spent, mut first) = (|| began.elapsed() + slowest, None);
+        let mut has_helped = false;
         let seen = poll(EVERY, async || {
             if first.is_some() {
+                has_helped |= self.answers.iter().any(|answer| works_towards(check, answer));
                 self.answers = self.request.send(world, Duration::ZERO).await?;
             }
             let failure = match self.fits(check, world) {
+                Ok(_) if has_helped => return Err(Failure::broken(SELF_FULFILLING)),
                 Ok(seen) if spent() <= limit => return Ok(Poll::Ready(seen)),
                 Ok(_) => return Err(Failure::violated(format!("the check held only after {:.1} s", spent().as_secs_f64()))),
                 Err(failure) => failure,

@@ -7,14 +7,22 @@ use super::{
     truth::Truth,
     typed::{Shape, Typed},
 };
-use crate::scenario::steps::words::{Comparison, Meaning, Nothing, Unit, Value};
+use crate::{
+    manifest::compose::is_service_field,
+    scenario::steps::words::{Comparison, Meaning, Nothing, Unit, Units, Value},
+};
 use serde_json::Value as Json;
 use std::{cmp::Ordering, collections::BTreeSet};
+
+/// Charts write them as `{}` or `[]` if nothing is set.
+const PLACEHOLDERS: [&str; 8] =
+    ["affinity", "limits", "nodeSelector", "requests", "resources", "securityContext", "tolerations", "volumeClaimTemplates"];
 
 /// The comparison is no denial, and not about the status.
 pub(super) fn compare(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Truth {
     let kind = &answer.origin.kind;
     match comparison {
+        _ if seen.meaning.unit == Unit::SecondsOrMilliseconds => in_both_units(comparison, seen, answer),
         Comparison::Is(wanted) | Comparison::HasAt(wanted, _) => is(wanted, seen, kind),
         Comparison::Present => is_present(&seen.value, seen, kind),
         Comparison::Range(None, Some(high)) if !high.text.starts_with('-') && may_mean_no_limit(seen, kind) => {
@@ -25,6 +33,19 @@ pub(super) fn compare(comparison: &Comparison, seen: &Seen, answer: &Answer) -> 
         Comparison::Contains(text) => search::contains(text, seen, answer),
         Comparison::Matches(pattern) => search::matches(pattern, seen, answer),
         _ => Truth::unknown("this comparison is not about a value"),
+    }
+}
+
+/// A time whose name has no unit gets the verdict on which seconds and milliseconds agree.
+fn in_both_units(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Truth {
+    let [in_seconds, in_milliseconds] = [1.0, 1e-3].map(|seconds| {
+        let meaning = Meaning { unit: Unit::Time(seconds), ..seen.meaning };
+        compare(comparison, &Seen { value: seen.value.clone(), name: seen.name.clone(), meaning, ..*seen }, answer)
+    });
+    if in_seconds == in_milliseconds {
+        in_seconds
+    } else {
+        Truth::unknown("it may count seconds or milliseconds; write the number without a unit")
     }
 }
 
@@ -138,7 +159,8 @@ fn is_same_scalar(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
         other if kind.document().is_some() && text.trim().eq_ignore_ascii_case(other.trim()) => {
             Truth::vacuous("it differs only in capitals or spaces; write it as it is")
         }
-        _ => Truth::No,
+        other if text.starts_with(&format!("{other};")) => Truth::vacuous("it is this value with parameters; write: does not contain"),
+        other => search::implied(other, seen, kind).unwrap_or(Truth::No),
     }
 }
 
@@ -169,12 +191,31 @@ fn is_within(low: Option<&Value>, high: Option<&Value>, value: &Typed, seen: &Se
     }
 }
 
+/// Whether it is only the frame of what a reader means: `resources: {}`, an empty password, a channel with 0 subscribers.
+fn is_hollow(seen: &Seen, kind: &Kind) -> bool {
+    let value = &seen.value;
+    let is_empty = ["", "{}", "[]"].contains(&value.text.as_str());
+    match &value.shape {
+        _ if kind.document().is_some() => {
+            is_empty && (PLACEHOLDERS.contains(&seen.name.as_str()) || seen.name.to_lowercase().contains("pass"))
+        }
+        _ if !seen.is_whole => false,
+        Shape::Map(channels) if kind.is("PUBSUB") => channels.iter().any(|(_, count)| count.text == "0"),
+        Shape::List(_) if kind.is("XAUTOCLAIM XREADGROUP") => !value.has(&|part| matches!(part.shape, Shape::Map(_))),
+        _ => is_empty && kind.is("JSON.GET"),
+    }
+}
+
 fn is_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
     let is_reply = kind.command().is_some();
     let is_output = seen.is_whole && matches!(kind, Kind::Other | Kind::Script(_) | Kind::Log);
     let text = value.text.as_str();
+    let is_report = kind.command().is_some_and(|command| command.is_report()) && kind.setting().is_none();
     match (&value.shape, seen.meaning.nothing) {
-        (Shape::Nothing, _) => Truth::No,
+        // Compose declares a volume, a network or a variable by its name alone.
+        (Shape::Nothing, _) => (seen.units == Units::Compose && !is_service_field(&seen.name)).into(),
+        (Shape::Text, _) if is_report && text.lines().all(|line| line.is_empty() || line.starts_with("# ")) => Truth::No,
+        _ if is_hollow(seen, kind) => Truth::unknown("it is there, but holds nothing; compare its value, or a field of it"),
         // These have one item for each key, field or member that was asked for.
         (Shape::List(items), nothing) if is_reply && (seen.is_whole && nothing != Nothing::Unknown) => {
             Truth::of_each(items.iter().map(|item| is_present(item, seen, kind)))

@@ -1,6 +1,7 @@
 //! Finds a field in a list or a map, by JSON pointer or by name. If there is none, it says whether that proves its absence.
 
 use super::{
+    spelling::is_alike,
     truth::Truth,
     typed::{Shape, Typed},
 };
@@ -56,9 +57,12 @@ impl DeadEnd {
             }
             Shape::List(_) | Shape::Set(_) if depth > 1 => Truth::vacuous(PARENTS),
             Shape::Map(_) if self.parent.get(&self.missing.join("/")).is_some() => Truth::unknown("write a / within a name as ~1"),
+            // A schema takes any name for a label, a resource or a key of a ConfigMap.
+            _ if has_own_name(&self.parent, first) && (depth == 1 || is_in_schema) => {
+                Truth::vacuous(format!("it has {first} in another spelling; correct the name"))
+            }
             _ if is_in_schema => Truth::No,
             _ if depth > 2 || depth == 2 && has_name(&self.parent, &self.missing[1]) => Truth::vacuous(PARENTS),
-            _ if has_own_name(&self.parent, first) => Truth::vacuous(format!("it has {first} in another spelling; correct the name")),
             _ => Truth::No,
         }
     }
@@ -117,10 +121,9 @@ fn has_name(root: &Typed, name: &str) -> bool {
     root.has(&|value| has_own_name(value, name) || value.opened().is_some_and(|inner| has_name(&inner, name)))
 }
 
-/// Whatever its capitals, dashes and underscores are.
+/// In any spelling.
 fn has_own_name(value: &Typed, name: &str) -> bool {
-    let bare = |name: &str| name.to_lowercase().replace(['-', '_'], "");
-    matches!(&value.shape, Shape::Map(fields) if fields.iter().any(|(own, _)| bare(own) == bare(name)))
+    matches!(&value.shape, Shape::Map(fields) if fields.iter().any(|(own, _)| is_alike(own, name)))
 }
 
 #[cfg(test)]

@@ -19,6 +19,9 @@ use crate::{
 
 /// The most answers that one failure lists.
 const LISTED: usize = 5;
+/// Commands whose items could be taken for answers.
+const LISTINGS: &str = "ACL|LIST ACL|LOG ACL|USERS CLIENT|LIST HGETALL HKEYS HSCAN HVALS KEYS LRANGE MGET PUBSUB|CHANNELS SCAN SLOWLOG|GET \
+    SMEMBERS SSCAN XINFO|CONSUMERS XINFO|GROUPS XPENDING XRANGE XREVRANGE ZRANGE ZRANGEBYSCORE ZREVRANGE ZSCAN";
 
 /// What one answer gives.
 struct Fit<'a> {
@@ -58,7 +61,7 @@ fn number_of(answers: &[Answer], check: &Check) -> Step<Answer> {
     if arrived == 0 && matches!(check.comparison, Comparison::Range(None, _) | Comparison::IsNot(_)) {
         return Err(Failure::broken("no answer is a success, so nothing was counted; if that is intended, write: is 0"));
     }
-    if matches!(answers, [only] if only.origin.kind.is("KEYS SCAN SMEMBERS LRANGE ZRANGE")) {
+    if matches!(answers, [only] if only.origin.kind.is(LISTINGS)) {
         return Err(Failure::broken("this list is one answer; to count its items, write: the length of the answer"));
     }
     Ok(Origin { title: "the number of successful answers".into(), place: None, kind: Kind::Number }.typed(Typed::of_json(&arrived.into())))
@@ -112,6 +115,13 @@ fn count(check: &Check, fits: &[Fit<'_>], least: usize, most: usize, redactor: &
 impl<'a> Fit<'a> {
     fn of(check: &Check, answer: &'a Answer) -> Self {
         let plain = |truth| Self { answer, truth, seen: None, is_unusable: false };
+        // A command that fails is no success, whatever it hides.
+        let has_failed = check.comparison == Comparison::Success
+            && answer.status.is_error()
+            && !matches!(check.subject, Subject::Answers(Which::Count(..)));
+        if let Some(error) = answer.hidden_error.as_ref().filter(|_| !has_failed) {
+            return plain(Truth::unknown(error));
+        }
         if check.comparison.is_about_status() {
             return plain(has_status(check, answer));
         }
@@ -130,6 +140,10 @@ impl<'a> Fit<'a> {
         matches!(self.truth, Truth::Unknown(_))
     }
 
+    fn has_only_a_part(&self, check: &Check) -> bool {
+        matches!((&check.comparison, &self.seen), (Comparison::Contains(text), Some(seen)) if seen.value.text.contains(text))
+    }
+
     fn said(&self, check: &Check, redactor: &Redactor) -> String {
         let special = self.seen.as_ref().and_then(|seen| seen.meaning.special(&seen.value.text));
         said(check, self.answer, self.seen.as_ref(), redactor) + &special.map(|meaning| format!(" ({meaning})")).unwrap_or_default()
@@ -145,6 +159,9 @@ impl<'a> Fit<'a> {
             Truth::Unknown(why) => return self.refusal(why, check, redactor),
             Truth::Neither if check.comparison.is_about_status() => "an answer".into(),
             Truth::Neither if matches!(check.subject, Subject::Answers(Which::Count(0, _))) => "that no part of it fits".into(),
+            _ if self.has_only_a_part(check) => {
+                format!("{} that stands alone; for a part of a number, write: matches \"*…*\"", expected(check))
+            }
             _ => expected(check),
         };
         violation(check, &self.answer.origin, &format!("{}; expected {wanted}", self.said(check, redactor)))

@@ -1,6 +1,6 @@
 //! Finds a field by its name in lines of text: `INFO`, `CLIENT LIST`, a `redis.conf`, or the metrics of Prometheus.
 
-use super::truth::Truth;
+use super::{spelling, truth::Truth};
 use crate::scenario::steps::words::Command;
 use regex::Regex;
 use std::sync::LazyLock;
@@ -86,7 +86,17 @@ pub(super) fn presence(text: &str, name: &str) -> Truth {
     if words.any(|word| word.eq_ignore_ascii_case(outer)) {
         return Truth::unknown(format!("it has {outer} in another form; correct the name, or write: contains"));
     }
+    // The names of commands are known, and many are alike.
+    if let Some(doubt) = spelling::doubt(outer, lines(text).flat_map(names)).filter(|_| !outer.starts_with("cmdstat_")) {
+        return Truth::Vacuous(doubt);
+    }
     if lines(text).any(|line| FIELD.is_match(line)) { Truth::No } else { Truth::vacuous("it has no fields; write: does not contain") }
+}
+
+/// The first word of a line, and each name before a `=`.
+fn names(line: &str) -> impl Iterator<Item = &str> {
+    let assigned = line.split([' ', ',']).filter_map(|part| Some(part.split_once('=')?.0));
+    line.split([':', '=', '{', ' ', '\t']).take(1).chain(assigned)
 }
 
 /// The section of a field that `INFO` has only at times.
@@ -110,6 +120,7 @@ fn fits(pattern: &str, name: &str) -> bool {
 pub(super) fn presence_in_info(text: &str, name: &str) -> Truth {
     match (section_of(name), presence(text, name)) {
         (_, unknown @ Truth::Unknown(_)) => unknown,
+        (_, Truth::Vacuous(doubt)) if lines(text).next().is_some() => Truth::Unknown(doubt),
         (Some(section), _) if text.contains(&format!("# {section}")) => Truth::No,
         (Some(section), _) => Truth::unknown(format!("this reply cannot have {name}; send \"INFO {}\"", section.to_lowercase())),
         (None, _) => Truth::unknown(format!("this reply has no field {name}; correct the name, or send \"INFO everything\"")),

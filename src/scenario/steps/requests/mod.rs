@@ -3,11 +3,13 @@
 mod addressee;
 mod answer;
 mod body;
+mod boundary;
 mod check;
 mod compare;
 mod field;
 pub(crate) mod form;
 mod judge;
+mod keys;
 mod lines;
 mod message;
 mod object;
@@ -17,6 +19,8 @@ mod redis;
 pub(crate) mod saw;
 mod search;
 mod send;
+mod shell;
+mod spelling;
 mod truth;
 mod typed;
 
@@ -148,7 +152,7 @@ async fn a_command_is_run_here(world: &mut World, step: &gherkin::Step, command:
     world.stage.trust().admit_script(&step.value).map_err(Failure::skipped)?;
     let script = unescaped(&command);
     let origin = Origin { title: format!("`{script}`"), place: None, kind: Kind::Script(script.clone()) };
-    let call = Call::Local(Box::new(Box::pin(command::local_command(world, &script)).await?));
+    let call = Call::Local(Box::new(Box::pin(command::local_command(world, &shell::prelude(&script), &script)).await?));
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), Vec::new()), repetition).await
 }
 
@@ -183,6 +187,9 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
         exchange.require_answers()?;
         if let Some(failed) = exchange.answers.iter().find(|answer| !answer.status.is_success()) {
             return Err(message::unexpected_error(failed, world.evidence().redactor()));
+        }
+        if let Some(error) = exchange.answers.iter().find_map(|answer| answer.hidden_error.clone()) {
+            return Err(Failure::broken(error));
         }
     }
     world.state.get_mut::<Requests>().last = Some(exchange);

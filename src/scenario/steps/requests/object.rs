@@ -1,6 +1,9 @@
 //! An object of the manifests as its author sees it: with the API server's defaults, and with a Secret's data decoded.
 
-use super::typed::{Shape, Typed};
+use super::{
+    spelling,
+    typed::{Shape, Typed},
+};
 use crate::{
     manifest::{
         ManifestSet, Object, defaults, json,
@@ -61,6 +64,10 @@ pub(super) fn doubt_about_name(set: &ManifestSet, name: &str) -> Option<String> 
         if elsewhere.is_none_or(|name| set.objects.iter().any(|object| object.is_called(&name))) {
             return Some(format!("{unknown} is no known kind, and no namespace of the manifests; correct it, or leave it out"));
         }
+    }
+    let of_kind = set.objects.iter().filter(|object| kind.is_none_or(|kind| names_kind(kind, object.kind())));
+    if let Some(doubt) = spelling::doubt(own, of_kind.map(Object::name).filter(|other| *other != own)) {
+        return Some(doubt);
     }
     let is_made_kind = kind.is_none_or(|kind| names_kind(kind, "Pod") || names_kind(kind, "PersistentVolumeClaim"));
     let maker = set.of_kind("StatefulSet").find(|maker| is_made_kind && makes(maker, own))?;

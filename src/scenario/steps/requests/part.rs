@@ -3,13 +3,13 @@
 use super::{
     answer::{Answer, Kind, Status},
     field::{self, Found},
-    lines, object,
+    lines, object, spelling,
     truth::Truth,
     typed::{Shape, Typed},
 };
 use crate::{
-    manifest::{Object, pointer, schema},
-    scenario::steps::words::{Command, Comparison, Layout, Meaning, Part, Unit, Units},
+    manifest::{Object, compose, pointer, schema},
+    scenario::steps::words::{Command, Comparison, Layout, Meaning, Part, Unit, Units, Value},
 };
 
 /// The counters of `INFO` whose line is left out while they are 0.
@@ -40,9 +40,10 @@ pub(super) fn select(answer: &Answer, part: &Part, comparison: &Comparison) -> S
         }
         (Part::Header(name), _) => header(answer, name, comparison),
         _ if is_nothing && kind.setting().is_some() => Err(Truth::vacuous("this Redis has no such setting; correct the name")),
+        _ if answer.text.is_empty() && kind.is("CONFIG|GET INFO") => Err(Truth::vacuous("this Redis has nothing of this name; correct it")),
         (Part::Whole, _) => Ok(vec![whole(answer, comparison)]),
         _ if is_nothing => Err(Truth::vacuous(NOTHING_SEARCHED)),
-        (Part::Length, _) => length(answer),
+        (Part::Length, _) => length(answer, comparison),
         (Part::Field(name), _) => match kind.document() {
             Some(document) => in_document(answer, document, name, comparison),
             None if name.is_empty() || name.starts_with('/') => at_pointer(answer, name),
@@ -73,16 +74,31 @@ fn header(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
     if name.is_empty() || name.contains([':', ' ', '*']) {
         return Err(Truth::unknown("no header can have this name; write it like Retry-After"));
     }
-    let meaning = Meaning::of_field(if name.eq_ignore_ascii_case("age") { "max-age" } else { name });
+    let meaning = Meaning::of_header(name);
     match (answer.header(name), comparison) {
-        (lines, _) if lines.is_empty() => Err(Truth::No),
+        (lines, _) if lines.is_empty() => {
+            Err(spelling::doubt(name, answer.headers.iter().map(|(own, _)| own.as_str())).map_or(Truth::No, Truth::Vacuous))
+        }
         (lines, Comparison::Contains(_)) => Ok(vec![seen(answer, Typed::text(lines.join(", ")), meaning)]),
         (lines, _) => Ok(lines.into_iter().map(|line| seen(answer, Typed::text(line), meaning)).collect()),
     }
 }
 
-fn length(answer: &Answer) -> Selected {
+fn length(answer: &Answer, comparison: &Comparison) -> Selected {
+    let is_in_bytes = match comparison {
+        Comparison::Is(wanted) => wanted.has_unit(),
+        Comparison::Range(low, high) => low.iter().chain(high).any(Value::has_unit),
+        _ => false,
+    };
     let (length, unit) = match &answer.value.shape {
+        Shape::List(_) if answer.origin.kind.command().is_some_and(|command| command.has_envelope()) => {
+            return Err(Truth::unknown("the items of this reply are not its entries; compare a field of it, or send XLEN or XRANGE"));
+        }
+        Shape::List(items)
+            if answer.origin.kind.is("HMGET MGET ZMSCORE") && items.iter().any(|item| matches!(item.shape, Shape::Nothing)) =>
+        {
+            return Err(Truth::unknown("some of its items are nil; write: the answer is present"));
+        }
         Shape::List(items) | Shape::Set(items) => (items.len(), Unit::Unknown),
         Shape::Map(fields) => (fields.len(), Unit::Unknown),
         Shape::Text if answer.origin.kind.is("CLIENT|LIST CLUSTER|NODES") => (answer.text.lines().count(), Unit::Unknown),
@@ -94,6 +110,7 @@ fn length(answer: &Answer) -> Selected {
                 "this text holds a list of JSON; send STRLEN for its size, or check that a field such as /2 is present",
             ));
         }
+        Shape::Text if is_in_bytes => (answer.value.text.len(), Unit::Size(1.0)),
         Shape::Text => (answer.value.text.chars().count(), Unit::Size(1.0)),
         Shape::Nothing | Shape::Flag | Shape::Number => return Err(Truth::unknown("a number has no length; leave out: the length of")),
     };
@@ -135,13 +152,16 @@ fn at_pointer(answer: &Answer, pointer: &str) -> Selected {
         Err(_) if has_only_lines && !root.has_parts() => {
             Err(Truth::unknown("it is not one document of YAML or JSON; name the object instead, or the field without a /"))
         }
-        Err(_) if is_missing_hash(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
+        Err(_) if is_missing_key(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
+        Err(_) if answer.origin.kind.is("CONFIG|GET") => {
+            Err(Truth::vacuous("the command did not ask for it; write: the setting \"…\" of Redis"))
+        }
         Err(dead_end) => Err(dead_end.presence(false)),
     }
 }
 
-pub(super) fn is_missing_hash(answer: &Answer) -> bool {
-    answer.text.is_empty() && answer.origin.kind.is("HGETALL HKEYS HVALS")
+pub(super) fn is_missing_key(answer: &Answer) -> bool {
+    answer.is_of_unknown_key || answer.text.is_empty() && answer.origin.kind.is("HGETALL HKEYS HVALS")
 }
 
 /// A default of the API server has a value, but only what is written is present.
@@ -165,6 +185,13 @@ fn in_document(answer: &Answer, document: &Object, name: &str, comparison: &Comp
             return Ok(vec![of_found(answer, found)]);
         }
     }
+    if let ["", "services", service, field, ..] = pointer.split('/').collect::<Vec<_>>()[..]
+        && ["image", "build"].iter().any(|source| document.json["services"][service][source].is_string())
+        && document.json["services"][service][field].is_null()
+        && !compose::is_service_field(field)
+    {
+        return Err(Truth::vacuous(format!("no Compose service has a field {field}; correct the pointer")));
+    }
     Err(match schema::has_field(document.api_version(), document.kind(), &pointer) {
         Some(false) => {
             Truth::unknown(format!("no {} has such a field; correct the pointer, and write a / within a name as ~1", document.kind()))
@@ -183,7 +210,7 @@ fn named(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
     let values = if root.has_parts() { field::named(root, name) } else { in_lines(answer, name, comparison) };
     match values {
         Ok(values) => Ok(values.into_iter().map(|value| of_field(answer, value, name)).collect()),
-        Err(_) if is_missing_hash(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
+        Err(_) if is_missing_key(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
         Err(_) if kind.is("CONFIG|GET") => {
             Err(Truth::unknown(format!("the command did not ask for {name}; write: the setting \"{name}\" of Redis")))
         }

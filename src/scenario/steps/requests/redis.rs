@@ -18,8 +18,8 @@ use cucumber::gherkin;
 use futures::future::try_join_all;
 use serde_json::Value;
 use std::{
-    collections::BTreeSet,
-    sync::Arc,
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -45,7 +45,7 @@ pub(super) struct RedisCall {
     client: Arc<Client>,
     pub(super) receiver: Receiver,
     pub(super) command: Command,
-    session: Session,
+    connection: Connection,
     /// Whether it follows `MOVED`, as a cluster client does.
     follows: bool,
     /// Whether the step is about the login or the connection, and not about the command.
@@ -60,9 +60,28 @@ pub(super) struct Receiver {
     pub(super) limits: Limits,
 }
 
-/// Where the last write of a scenario went, if its connections stay open for a `WAIT`.
+/// The servers that have taken writes, by their address. Their connections stay open for a `WAIT`.
+type Written = Arc<Mutex<BTreeMap<String, Receiver>>>;
+
+/// Which connection a call uses.
+#[derive(Clone)]
+enum Connection {
+    New,
+    /// It stays open.
+    ForWait(Written),
+    OfLastWrite,
+}
+
+/// A series of writes to one addressee. On a Cluster they may reach several shards.
+struct Writes {
+    to: Addressee,
+    /// The index of the step with the last one.
+    step: usize,
+    servers: Written,
+}
+
 #[derive(Default)]
-struct LastWrite(Option<(Addressee, Vec<Receiver>)>);
+struct LastWrite(Option<Writes>);
 
 impl RedisRequest {
     /// `check` is the next step, if that checks the answers.
@@ -93,7 +112,7 @@ impl RedisRequest {
             self.receivers(world, pattern.is_some(), patience).await?
         };
         let client = world.client().await?;
-        let is_kept = !is_wait && self.keeps_connection(world, &client, &all).await?;
+        let connection = if is_wait { Connection::OfLastWrite } else { self.connection(world, &client, &all).await? };
         let mut calls = Vec::new();
         for mut receiver in all {
             self.log_in(world, &mut receiver.endpoint);
@@ -101,17 +120,12 @@ impl RedisRequest {
                 Some(pattern) => keys(world, &receiver, pattern).await?.iter().map(|key| self.command.replacing(KEY, key)).collect(),
                 None => vec![self.command.clone()],
             };
-            let session = match (is_wait, is_kept) {
-                (true, _) => Session::Resume(receiver.title.clone()),
-                (false, true) => Session::Keep(receiver.title.clone()),
-                (false, false) => Session::None,
-            };
             for command in commands {
                 calls.push(RedisCall {
                     client: Arc::clone(&client),
                     receiver: receiver.clone(),
                     command,
-                    session: session.clone(),
+                    connection: connection.clone(),
                     follows: matches!(self.to, Addressee::Master | Addressee::Service(_)),
                     is_probe: self.is_probe(),
                 });
@@ -188,27 +202,36 @@ impl RedisRequest {
         })
     }
 
-    /// Whether this is a write that a later `WAIT` needs. If so, it becomes the last write.
-    async fn keeps_connection(&self, world: &mut World, client: &Client, all: &[Receiver]) -> Step<bool> {
+    /// A write that a later `WAIT` needs keeps its connection, and becomes the last write.
+    async fn connection(&self, world: &mut World, client: &Client, all: &[Receiver]) -> Step<Connection> {
         let is_awaited = world.stage.case.scenario.steps.iter().skip(world.step + 1).any(sends_wait);
         let Some(first) = all.first().filter(|_| is_awaited) else {
             forget_last_write(world);
-            return Ok(false);
+            return Ok(Connection::New);
         };
         let info = client.command_within(&first.endpoint, &["COMMAND", "INFO", &self.command.name()], first.limits).await?;
         let flags = if let traffic::Answer::Value(info) = info.answer { info.to_json()[0][2].as_array().cloned() } else { None };
         // Without flags it may be a write: `COMMAND` is refused, or only the subcommands have flags.
         let may_write = flags.is_none_or(|flags| flags.is_empty() || flags.contains(&"write".into()));
         let is_write = self.command.is(SCRIPTS) || may_write && !self.command.is_report();
-        if is_write {
-            world.state.get_mut::<LastWrite>().0 = Some((self.to.clone(), all.to_vec()));
-        }
-        Ok(is_write)
+        Ok(if is_write { Connection::ForWait(self.record_write(world)) } else { Connection::New })
+    }
+
+    /// A `WAIT` ends a series of writes, and so does a fault, after which another Redis may be master.
+    fn record_write(&self, world: &mut World) -> Written {
+        let mut earlier = world.state.get_mut::<LastWrite>().0.take().filter(|writes| writes.to == self.to);
+        let steps = world.stage.case.scenario.steps.iter().take(world.step);
+        earlier.take_if(|writes| steps.skip(writes.step).any(|step| sends_wait(step) || Property::InjectsFault.is_of(step)));
+        let servers = earlier.map(|writes| writes.servers).unwrap_or_default();
+        world.state.get_mut::<LastWrite>().0 = Some(Writes { to: self.to.clone(), step: world.step, servers: Arc::clone(&servers) });
+        servers
     }
 
     fn of_last_write(&self, world: &World, repetition: &Repetition) -> Step<Vec<Receiver>> {
         match (&world.state.get::<LastWrite>().0, repetition) {
-            (Some((to, all)), Repetition::Times(_)) if *to == self.to => Ok(all.clone()),
+            (Some(writes), Repetition::Times(_)) if writes.to == self.to => {
+                Ok(writes.servers.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect())
+            }
             _ => Err(no_write_before(&self.command)),
         }
     }
@@ -217,6 +240,15 @@ impl RedisRequest {
 /// Any other request may write on a connection of its own, which a `WAIT` would not count.
 pub(super) fn forget_last_write(world: &mut World) {
     world.state.get_mut::<LastWrite>().0 = None;
+}
+
+/// Whether the command may have reached the server that has its key.
+fn has_arrived(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Error(error) => !error.starts_with("MOVED "),
+        Outcome::Reply(_) | Outcome::Unknown(_) => true,
+        Outcome::NotSent(_) | Outcome::SessionEnded => false,
+    }
 }
 
 fn sends_wait(step: &gherkin::Step) -> bool {
@@ -253,22 +285,33 @@ impl RedisCall {
     /// The connections are all open before the first command is sent, and until the last answer has come.
     pub(super) async fn send(&self, connections: usize) -> Step<Vec<Answer>> {
         let began = Instant::now();
-        let outcomes = self.ask(&self.receiver.endpoint, connections).await?;
+        let outcomes = self.ask(&self.receiver, connections).await?;
         let outcomes = try_join_all(outcomes.into_iter().map(|outcome| self.redirected(outcome))).await?;
         let took = began.elapsed();
         outcomes.into_iter().map(|outcome| Ok(Answer { took, ..self.answer(outcome, connections)? })).collect()
     }
 
-    async fn ask(&self, endpoint: &Endpoint, connections: usize) -> Step<Vec<Outcome>> {
+    async fn ask(&self, receiver: &Receiver, connections: usize) -> Step<Vec<Outcome>> {
+        let address = format!("{}:{}", receiver.endpoint.host, receiver.endpoint.port);
         let question = Question {
             command: self.command.bytes().iter().cloned().map(Bytes).collect(),
             connections,
             wants_types: self.command.wants_types(),
             cursor: self.command.cursor().filter(|_| self.command.begins_at_first_page()),
-            session: self.session.clone(),
+            session: match self.connection {
+                Connection::New => Session::None,
+                Connection::ForWait(_) => Session::Keep(address.clone()),
+                Connection::OfLastWrite => Session::Resume(address.clone()),
+            },
             limits: self.receiver.limits,
         };
-        Ok(self.client.ask(endpoint, question).await?)
+        let outcomes = self.client.ask(&receiver.endpoint, question).await?;
+        if let Connection::ForWait(servers) = &self.connection
+            && outcomes.iter().any(has_arrived)
+        {
+            servers.lock().unwrap_or_else(PoisonError::into_inner).insert(address, receiver.clone());
+        }
+        Ok(outcomes)
     }
 
     async fn redirected(&self, outcome: Outcome) -> Step<Outcome> {
@@ -276,8 +319,9 @@ impl RedisCall {
             && let Some((host, port)) = error.strip_prefix("MOVED ").and_then(|moved| moved.split_once(' ')?.1.rsplit_once(':'))
             && self.follows
         {
-            let endpoint = &self.receiver.endpoint;
-            return Ok(self.ask(&endpoint.at(host, port.parse().unwrap_or(endpoint.port)), 1).await?.remove(0));
+            let endpoint = self.receiver.endpoint.at(host, port.parse().unwrap_or(self.receiver.endpoint.port));
+            let owner = Receiver { title: format!("the master at {host}:{port}"), endpoint, ..self.receiver.clone() };
+            return Ok(self.ask(&owner, 1).await?.remove(0));
         }
         Ok(outcome)
     }

@@ -2,12 +2,13 @@
 
 use super::{
     answer::{Answer, Kind, Status},
+    boundary::{begins_a_word, stands_alone},
     lines, object,
-    part::{NOTHING_SEARCHED, Seen, is_missing_hash},
+    part::{NOTHING_SEARCHED, Seen, is_missing_key},
     truth::Truth,
     typed::Shape,
 };
-use crate::base::glob::Glob;
+use crate::{base::glob::Glob, scenario::steps::words::Command};
 
 pub(super) fn contains(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     let value = &seen.value;
@@ -31,28 +32,6 @@ pub(super) fn contains(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
             None => not_found(wanted, seen, answer),
         },
     }
-}
-
-/// For a text that has what is wanted. `ann` is no item of a list with `joanna`, and `replicas: 1` is not in `replicas: 10`.
-fn stands_alone(text: &str, wanted: &str, seen: &Seen, kind: &Kind) -> Truth {
-    let is_collection = seen.value.items().is_some() || seen.value.has_parts() && kind.command().is_some();
-    // In a body or a log, lone digits may be meant as a part of a number.
-    let has_numbers = is_collection || kind.setting().is_some() || wanted.contains([':', '=', ' ']);
-    let mut truth = Truth::vacuous("it has this text only as a part of another number or id; write the whole of it");
-    for (start, _) in text.match_indices(wanted) {
-        let before = text[..start].chars().next_back().zip(wanted.chars().next());
-        let after = wanted.chars().next_back().zip(text[start + wanted.len()..].chars().next());
-        let continues = |class: fn(char) -> bool| before.iter().chain(&after).any(|(left, right)| class(*left) && class(*right));
-        let continues_id = after.is_some_and(|(last, next)| last.is_numeric() && (next.is_alphabetic() || ":_-".contains(next)));
-        if has_numbers && continues(char::is_numeric) {
-            continue;
-        }
-        if !is_collection || !continues_id && !continues(char::is_alphabetic) {
-            return Truth::Yes;
-        }
-        truth = Truth::unknown("it has this text only as a part of a longer item; write the whole item, or a prefix such as \"user:\"");
-    }
-    truth
 }
 
 /// Whether a configuration has the text, but only after a `#`.
@@ -112,14 +91,25 @@ fn normalized(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ").replace(": ", ":")
 }
 
-fn begins_a_word(text: &str, wanted: &str) -> bool {
-    text.match_indices(wanted).any(|(start, _)| !text[..start].ends_with(|letter: char| letter.is_alphanumeric() || letter == '_'))
+/// Why a value that lacks the text may mean it all the same.
+pub(super) fn implied(wanted: &str, seen: &Seen, kind: &Kind) -> Option<Truth> {
+    let text = &seen.value.text;
+    let binds_all = text.is_empty() || text.split(' ').any(|address| ["*", "0.0.0.0"].contains(&address));
+    let has_tag = text.rsplit('/').next().is_some_and(|name| name.contains(':'));
+    let may_run_all = kind.is("ACL|GETUSER") && text.contains("+@all") && !text.contains(" -");
+    let why = match seen.name.as_str() {
+        "bind" if wanted == "0.0.0.0" && binds_all => "Redis listens on every address; name the address that it should have",
+        "image" if wanted.ends_with("latest") && !has_tag => "an image without a tag has the tag latest; write: matches \"*:*\"",
+        _ if may_run_all && (wanted.starts_with(['+', '@']) || Command::is_name(wanted)) => "+@all allows every command; send ACL DRYRUN",
+        _ => return None,
+    };
+    Some(Truth::vacuous(why))
 }
 
 fn not_found(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
     let text = &seen.value.text;
     let is_bare = wanted.trim_matches(is_syntax).len() == wanted.len() || wanted.contains(':');
-    if let Some(doubt) = emptiness(seen, answer) {
+    if let Some(doubt) = emptiness(seen, answer).or_else(|| implied(wanted, seen, &answer.origin.kind)) {
         return doubt;
     }
     if answer.standard_error.contains(wanted) {
@@ -147,11 +137,13 @@ fn not_found(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
 /// Why there was nothing to search. An empty list of keys, an empty setting and an empty output are answers.
 fn emptiness(seen: &Seen, answer: &Answer) -> Option<Truth> {
     match (&answer.origin.kind, answer.status) {
-        _ if !seen.is_whole || !answer.text.is_empty() => None,
-        (Kind::Log, _) => Some(Truth::vacuous("the log has no lines, so nothing was searched; let the program log to its output")),
+        _ if !seen.is_whole || !answer.value.text.is_empty() => None,
+        (Kind::Log, _) | (Kind::Other, Status::Exit(_)) => {
+            Some(Truth::vacuous("the log has no lines, so nothing was searched; let the program log to its output"))
+        }
         (_, Status::Http(_)) => Some(Truth::vacuous("the body is empty, so nothing was searched; check the status, or write: is absent")),
         (kind @ Kind::Script(_), _) if kind.is("GET HGET") => Some(Truth::vacuous(NOTHING_SEARCHED)),
-        _ => is_missing_hash(answer).then(|| Truth::vacuous(NOTHING_SEARCHED)),
+        _ => is_missing_key(answer).then(|| Truth::vacuous(NOTHING_SEARCHED)),
     }
 }
 

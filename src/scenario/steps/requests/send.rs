@@ -3,9 +3,10 @@
 use super::{
     addressee::{Receivers, receivers},
     answer::{Answer, ErrorOrigin, Kind, Origin, Status},
-    body,
+    body, keys,
     readings::read,
     redis::{RedisCall, RedisRequest},
+    shell,
     typed::Typed,
 };
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
         data,
         own::{LocalCommand, ports},
         stage::{jobs::Job, live::container_in, names},
-        words::{Addressee, NO_SUCH_KEY, Reading, Repetition},
+        words::{Addressee, Check, NO_SUCH_KEY, Reading, Repetition},
     },
     survival::traffic::{Called, Client, HttpRequest, McpEndpoint, was_not_sent},
     targets::{ContainerRef, Target},
@@ -54,7 +55,7 @@ pub(super) enum Action {
     },
     Reading {
         reading: Reading,
-        may_be_absent: bool,
+        check: Box<Check>,
     },
 }
 
@@ -86,7 +87,7 @@ impl Request {
     /// Gives an answer for each receiver and repetition. The first request to each waits up to `patience` for a connection.
     pub(super) async fn send(&self, world: &mut World, patience: Duration) -> Step<Vec<Answer>> {
         let (mut legs, workloads) = match &self.action {
-            Action::Reading { reading, may_be_absent } => return Box::pin(read(world, reading, *may_be_absent, patience)).await,
+            Action::Reading { reading, check } => return Box::pin(read(world, reading, check, patience)).await,
             Action::Fixed(leg, workloads) => (vec![Leg::clone(leg)], workloads.clone()),
             Action::Redis(request) => {
                 let (calls, missing) = Box::pin(request.calls(world, &self.repetition, patience)).await?;
@@ -104,6 +105,7 @@ impl Request {
         let target = world.stage.target().await?;
         let sending = self.repeated(&legs, target.as_ref(), patience);
         let mut answers = if workloads.is_empty() { sending.await? } else { world.stage.while_these_start(&workloads, sending).await? };
+        keys::mark_unknown(world, &mut answers);
         // A key may expire between the scan and its command.
         if matches!(self.repetition, Repetition::EachKey(_)) {
             answers.retain(|answer| answer.value.has_parts() || answer.origin.kind.meaning().special(&answer.text) != Some(NO_SUCH_KEY));
@@ -207,9 +209,15 @@ impl Leg {
                 Called::Failed(reason) => origin.answer(Status::NoAnswer, &reason),
             },
             Call::Shell(container, script) => {
-                let output = target.exec(container, &["sh", "-c", script], b"").await?;
+                let output = target.exec(container, &["sh", "-c", &(shell::prelude(script) + script)], b"").await?;
                 match output.code {
-                    126 | 127 => return Err(Failure::broken(format!("{} cannot be run: {}", origin.title, lossy(&output.stderr).trim()))),
+                    126 | 127 => {
+                        return Err(Failure::broken(format!(
+                            "{} cannot be run: {}",
+                            origin.title,
+                            shell::without_reports(&lossy(&output.stderr)).trim()
+                        )));
+                    }
                     code => origin.output(code, &lossy(&output.stdout), &lossy(&output.stderr)),
                 }
             }

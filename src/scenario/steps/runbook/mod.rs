@@ -257,7 +257,7 @@ fn applied_from(words: &[String]) -> Option<&str> {
 }
 
 /// Commands run from the repository's root: the tree is `k8s/<system>` below it.
-fn runbook_root(runbook: &Path) -> PathBuf {
+pub(crate) fn runbook_root(runbook: &Path) -> PathBuf {
     let tree = runbook.parent().unwrap_or(runbook);
     let tree = std::fs::canonicalize(tree).unwrap_or_else(|_| tree.to_owned());
     tree.ancestors().nth(2).map_or_else(|| tree.clone(), Path::to_path_buf)

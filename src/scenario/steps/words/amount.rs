@@ -17,6 +17,8 @@ pub(in crate::scenario::steps) enum Unit {
     Unknown,
     /// So many seconds.
     Time(f64),
+    /// Applications differ.
+    SecondsOrMilliseconds,
     /// So many bytes.
     Size(f64),
     Percent,

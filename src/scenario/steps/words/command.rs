@@ -207,6 +207,20 @@ impl Command {
         self.is(FLAT_LISTS)
     }
 
+    /// The key, if the reply is empty only when the key holds nothing.
+    pub(in crate::scenario::steps) fn listed_key(&self) -> Option<String> {
+        let is_listing =
+            self.is("HSCAN LRANGE SMEMBERS SSCAN XRANGE XREVRANGE ZRANGE ZREVRANGE ZSCAN") && !self.has_option("BYLEX BYSCORE MATCH");
+        let is_from_start = ["", "0", "-", "+"].contains(&self.word(2).as_str());
+        let has_all_scores = self.is("ZRANGE ZRANGEBYSCORE") && is_among("-INF 0", &self.word(2)) && is_among("+INF INF", &self.word(3));
+        self.words().into_iter().nth(1).filter(|_| is_listing && is_from_start || has_all_scores)
+    }
+
+    /// Whether the length of its reply is the same for any number of entries.
+    pub(in crate::scenario::steps) fn has_envelope(&self) -> bool {
+        self.is("XAUTOCLAIM XREAD XREADGROUP") || self.is("XPENDING") && self.0.len() == 3
+    }
+
     /// Whether this reply is no error, and yet says that the command did not get what it asked for.
     pub(in crate::scenario::steps) fn is_declined_by(&self, reply: &str) -> bool {
         if self.scope() == Some(Scope::LastWrite) {

@@ -130,8 +130,12 @@ const UNIT_WORDS: &[(&str, Unit)] = &[
     ("bytes", BYTES),
 ];
 
-/// Names that count seconds by a standard or by custom.
-const IN_SECONDS: &str = "ttl expires-in max-age retry-after ratelimit-reset access-control-max-age";
+/// Whole names that have a unit by a standard or by custom.
+const UNIT_NAMES: &[(&str, Unit)] = &[
+    ("expires-in ratelimit-reset access-control-max-age", SECONDS),
+    ("ttl max-age retry-after", Unit::SecondsOrMilliseconds),
+    ("content-length", BYTES),
+];
 
 /// Whether the name is one of these, which have spaces between them.
 pub(super) fn is_among(names: &str, name: &str) -> bool {
@@ -173,7 +177,11 @@ impl Meaning {
         Self { unit: unit_in(name).unwrap_or(if is_size { BYTES } else { Unit::Unknown }), ..VALUE }
     }
 
-    /// Of a field or a header that an application names.
+    pub(in crate::scenario::steps) fn of_header(name: &str) -> Self {
+        if is_among("age retry-after ttl", &name.to_lowercase()) { Self { unit: SECONDS, ..VALUE } } else { Self::of_field(name) }
+    }
+
+    /// Of a field that an application names.
     pub(in crate::scenario::steps) fn of_field(name: &str) -> Self {
         let unit = unit_in(name).unwrap_or(Unit::Unknown);
         Self { unit, ..VALUE }
@@ -196,7 +204,7 @@ fn unit_in(name: &str) -> Option<Unit> {
     // `ops_per_sec` is no time.
     let words: Vec<&str> = name.split(['-', '.']).take_while(|word| *word != "per").collect();
     let named = UNIT_WORDS.iter().find(|(names, _)| words.iter().any(|word| is_among(names, word))).map(|(_, unit)| *unit);
-    named.or(is_among(IN_SECONDS, &name).then_some(SECONDS)).or((name == "content-length").then_some(BYTES))
+    named.or_else(|| row_of(UNIT_NAMES, &name))
 }
 
 /// `ttlMs` and `TTL_MS` become `ttl-ms`. The labels of a metric are left out.
