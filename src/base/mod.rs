@@ -1,5 +1,6 @@
 //! What every stage needs: waiting, time, secrets, trust, globs, product names and the checks of the host. It reads no manifest.
 
+pub(crate) mod assumption;
 pub(crate) mod build;
 pub(crate) mod glob;
 #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need all of it"))]

@@ -28,12 +28,34 @@ pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator
     let servers = servers.into_iter().map(|(server, guarantees)| (guarantees, server)).collect();
     [
         ("Not asked", not_asked),
+        ("Assumed", by_sentence(guarantees, |scenario| scenario.helps().collect())),
         ("Retried: the first attempt gave no verdict", retried),
         ("Where the document is wrong", refuted),
         ("Tested with our example servers, not with your images", servers),
     ]
     .into_iter()
     .filter(|(_, lines)| !lines.is_empty())
+}
+
+/// The records that no other section has, for a verbose report.
+pub(super) fn other_records<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Option<(&'static str, Lines<'g, 'v>)> {
+    let lines = by_sentence(guarantees, unnamed_records);
+    (!lines.is_empty()).then_some(("Other differences from production", lines))
+}
+
+fn unnamed_records(scenario: &ScenarioResult) -> Vec<&str> {
+    let texts = scenario.assumed.iter().map(|record| record.text.as_str());
+    texts.filter(|text| scenario.helps().chain(scenario.not_asked()).all(|named| named != *text)).collect()
+}
+
+fn by_sentence<'g, 'v>(guarantees: &'g [Guarantee<'v>], sentences: fn(&ScenarioResult) -> Vec<&str>) -> Lines<'g, 'v> {
+    let mut all = BTreeMap::<&str, Vec<_>>::new();
+    for guarantee in guarantees {
+        for sentence in guarantee.scenarios.iter().copied().flat_map(sentences).collect::<BTreeSet<_>>() {
+            all.entry(sentence).or_default().push(guarantee);
+        }
+    }
+    all.into_iter().map(|(sentence, guarantees)| (guarantees, sentence)).collect()
 }
 
 /// The log of a scenario in formats that list tests: its retry, measurements, findings and notes.

@@ -56,7 +56,7 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
     what_to_fix(&mut out, run, &problems[below_events..], style);
     list_of_guarantees(&mut out, &guarantees, &problems, &common, verbose, style);
     not_tested(&mut out, &guarantees, style);
-    list_of_caveats(&mut out, run, style);
+    list_of_caveats(&mut out, run, verbose, style);
     list_of_remarks(&mut out, &all_remarks(run, common, coverage), verbose || !guarantees.is_empty(), style);
     totals(&mut out, run, &guarantees, style);
     ending(&mut out, run, style);
@@ -134,8 +134,9 @@ fn not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Style) {
     untried(out, "Not tested: more information is needed", &open, style);
 }
 
-fn list_of_caveats(out: &mut String, run: &Run, style: &Style) {
-    for (title, lines) in caveats::sections(&run.verdict.guarantees()) {
+fn list_of_caveats(out: &mut String, run: &Run, verbose: bool, style: &Style) {
+    let all = run.verdict.guarantees();
+    for (title, lines) in caveats::sections(&all).chain(caveats::other_records(&all).filter(|_| verbose)) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
         for (guarantees, text) in lines {
             let ids: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.id.as_str()).collect();

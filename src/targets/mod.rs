@@ -28,7 +28,7 @@ mod schedulable;
 pub(crate) mod status;
 
 use crate::{
-    base::wait::TimedOut,
+    base::{assumption::Assumption, wait::TimedOut},
     manifest::{Object, ObjectKey, Place},
 };
 pub(crate) use accepted::{Refusal, apply_accepted, strategy_patch};
@@ -202,6 +202,8 @@ pub struct Applied {
     pub stand_ins: BTreeSet<String>,
     /// Objects and fields that this target does not carry out though it accepts them (a ServiceMonitor without its CRD); one sentence each.
     pub remarks: Vec<String>,
+    /// How what runs differs from what the objects ask for.
+    pub assumed: Vec<Assumption>,
 }
 
 impl Applied {

@@ -171,6 +171,7 @@ impl ScenarioResult {
             cause: None,
             gap: None,
             qualifiers: Vec::new(),
+            assumed: Vec::new(),
             steps: Vec::new(),
             last_step: None,
             step_lines: Vec::new(),

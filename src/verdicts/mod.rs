@@ -21,7 +21,7 @@ pub(crate) mod survival;
 mod untested;
 pub(crate) mod workers;
 
-use crate::{manifest::Place, plan::spec::Line, targets::Capability};
+use crate::{base::assumption::Assumption, manifest::Place, plan::spec::Line, targets::Capability};
 use cause::BLOCKED;
 pub use cause::Cause;
 pub(crate) use cause::{Key, step_and_message, without_names};
@@ -108,6 +108,9 @@ pub struct ScenarioResult {
     /// What limits its tick, if it passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) qualifiers: Vec<Qualifier>,
+    /// How its run differed from production.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) assumed: Vec<Assumption>,
     /// Each step that was begun, in order and as the scenario has it.
     pub steps: Vec<StepResult>,
     /// What each check that passed has seen.

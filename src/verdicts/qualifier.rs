@@ -1,6 +1,7 @@
-//! What limits the tick of a scenario that passed: members that were not asked, and changes that the run made to the manifests.
+//! How reports show the records that limit the tick of a scenario.
 
 use super::{Guarantee, Outcome, ScenarioResult, finding::Gap};
+use crate::base::assumption::{Assumption, Effect, Kind};
 use serde::{Deserialize, Serialize};
 
 /// A line names at most so many members or containers.
@@ -20,9 +21,31 @@ pub(crate) enum Qualifier {
     RepairedCopy,
     /// A long bound on lost writes was judged by this, such as `the save rules`, and by a run that did not wait for it.
     Shortened { by: String },
+    /// Any other help. `phrase` is for the line of the guarantee, and `reason` is a whole sentence.
+    Assumed { phrase: String, reason: String },
 }
 
 impl Qualifier {
+    pub(crate) fn of(record: &Assumption) -> Self {
+        let subject = record.subject.clone();
+        let reason = record.text.clone();
+        let phrase = match record.kind {
+            _ if record.effect == Effect::Narrows => return Self::NotAsked { member: subject, reason },
+            Kind::Added => return Self::Added { what: subject },
+            Kind::WithoutContainer => return Self::WithoutContainer { container: subject },
+            Kind::RepairedCopy => return Self::RepairedCopy,
+            Kind::Shortened => return Self::Shortened { by: subject },
+            Kind::Removed => format!("in a variant without a part of the {subject}"),
+            Kind::Ignored => format!("ignoring {subject}"),
+            Kind::MoreNodes => format!("on {subject}"),
+            Kind::OwnProgram => format!("with a program in place of {subject}"),
+            Kind::StandIn | Kind::Invented | Kind::UnconfirmedVariant | Kind::NotAsked | Kind::LostFiles | Kind::Repeated => {
+                format!("assuming {subject}")
+            }
+        };
+        Self::Assumed { phrase, reason }
+    }
+
     /// Such as `without the container stats`.
     pub(crate) fn summary(&self) -> String {
         phrases([self]).concat()
@@ -32,7 +55,11 @@ impl Qualifier {
 impl ScenarioResult {
     /// Limits its tick.
     pub(crate) fn qualify(&mut self, qualifiers: Vec<Qualifier>) {
-        self.qualifiers = qualifiers;
+        for qualifier in qualifiers {
+            if !self.qualifiers.contains(&qualifier) {
+                self.qualifiers.push(qualifier);
+            }
+        }
         if self.not_asked().next().is_some() {
             self.gap = Some(Gap::InPart);
         }
@@ -42,6 +69,14 @@ impl ScenarioResult {
     pub(crate) fn not_asked(&self) -> impl Iterator<Item = &str> {
         self.qualifiers.iter().filter_map(|qualifier| match qualifier {
             Qualifier::NotAsked { reason, .. } => Some(reason.as_str()),
+            _ => None,
+        })
+    }
+
+    /// One sentence for each help that its phrase does not explain.
+    pub(crate) fn helps(&self) -> impl Iterator<Item = &str> {
+        self.qualifiers.iter().filter_map(|qualifier| match qualifier {
+            Qualifier::Assumed { reason, .. } => Some(reason.as_str()),
             _ => None,
         })
     }
@@ -64,12 +99,14 @@ impl Guarantee<'_> {
 fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<String> {
     let (mut added, mut containers, mut members, mut is_repaired) = (Vec::new(), Vec::new(), Vec::new(), false);
     let mut settings = Vec::new();
+    let mut others = Vec::new();
     for qualifier in qualifiers {
         let (names, name) = match qualifier {
             Qualifier::Added { what } => (&mut added, what),
             Qualifier::WithoutContainer { container } => (&mut containers, container),
             Qualifier::NotAsked { member, .. } => (&mut members, member),
             Qualifier::Shortened { by } => (&mut settings, by),
+            Qualifier::Assumed { phrase, .. } => (&mut others, phrase),
             Qualifier::RepairedCopy => {
                 is_repaired = true;
                 continue;
@@ -85,6 +122,7 @@ fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<Strin
         listed(&added).map(|added| format!("in a variant with the {added} that the run added")),
         listed(&containers).map(|containers| format!("without the container{plural} {containers}")),
         listed(&settings).map(|by| format!("judged by {by} and a shortened run")),
+        listed(&others),
         listed(&members).map(|members| format!("not asked: {members}")),
     ];
     phrases.into_iter().flatten().collect()

@@ -165,6 +165,9 @@ fn add_remarks(set: &Set, [before, after, upgrade]: &[Results; 3], changes: &mut
         let failed_pull = remarks.iter().find(|remark| matches!(&remark.kind, RemarkKind::FailedPull { image: failed } if failed == image));
         changes.undecided.extend(failed_pull.map(|remark| format!("the new image was not tested: {}", remark.text)));
     }
+    for scenario in after.scenarios.iter().chain(&upgrade.scenarios) {
+        changes.remarks.extend(scenario.helps().map(str::to_owned));
+    }
     let is_shown = |remark: &&Remark| match remark.kind {
         RemarkKind::Note => !before.remarks.contains(remark),
         RemarkKind::StandIn | RemarkKind::FailedPull { .. } => true,

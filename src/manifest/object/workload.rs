@@ -113,6 +113,16 @@ impl<'s> Workload<'s> {
 }
 
 impl<'s> Container<'s> {
+    /// Whether root has this capability in it. Only for those that a container has by default.
+    pub(crate) fn has_capability(&self, name: &str) -> bool {
+        let is_in = |list: &str| {
+            self.items(&format!("securityContext/capabilities/{list}"))
+                .filter_map(|(_, entry)| entry.as_str())
+                .any(|entry| entry == name || entry.eq_ignore_ascii_case("ALL"))
+        };
+        is_in("add") || !is_in("drop") || self.json["securityContext"]["privileged"] == true
+    }
+
     /// Its name.
     #[must_use]
     pub fn name(&self) -> &'s str {

@@ -60,6 +60,30 @@ const VERSIONS: &[Row] = &[
     row(Product::Valkey, (9, 2), 81, ""),
     row(Product::Valkey, (10, 0), 82, ""),
 ];
+/// The commands and subcommands that came with a version of Redis.
+const NEW_COMMANDS: &[((u32, u32), &str)] = &[
+    ((6, 0), "ACL HELLO LPOS"),
+    (
+        (6, 2),
+        "BLMOVE COPY FAILOVER GEOSEARCH GEOSEARCHSTORE GETDEL GETEX HRANDFIELD LMOVE RESET SMISMEMBER XAUTOCLAIM ZDIFF ZDIFFSTORE ZINTER \
+        ZMSCORE ZRANDMEMBER ZRANGESTORE ZUNION",
+    ),
+    (
+        (7, 0),
+        "BLMPOP BZMPOP EVALSHA_RO EVAL_RO EXPIRETIME FCALL FCALL_RO FUNCTION LCS LMPOP PEXPIRETIME SINTERCARD SORT_RO SPUBLISH SSUBSCRIBE \
+        SUNSUBSCRIBE ZINTERCARD ZMPOP",
+    ),
+    ((7, 2), "MYSHARDID NO-TOUCH SETINFO WAITAOF"),
+    ((7, 4), "HEXPIRE HEXPIREAT HEXPIRETIME HPERSIST HPEXPIRE HPEXPIREAT HPEXPIRETIME HPTTL HTTL"),
+    ((8, 0), "HGETDEL HGETEX HSETEX VADD VCARD VDIM VEMB VGETATTR VINFO VISMEMBER VLINKS VRANDMEMBER VREM VSETATTR VSIM"),
+    ((8, 2), "SLOT-STATS XACKDEL XDELEX"),
+];
+
+/// The version with which a command came, if that is in the table.
+fn first_version_with(command: &str) -> Option<(u32, u32)> {
+    NEW_COMMANDS.iter().find(|(_, names)| names.split(' ').any(|name| name == command)).map(|(since, _)| *since)
+}
+
 /// The last RDB version that Redis and Valkey share.
 const LAST_COMMON_RDB: u32 = 11;
 
@@ -121,6 +145,49 @@ impl ImageRef {
     fn modules(&self) -> &'static [(&'static str, &'static [&'static str])] {
         let newest = self.versions()[1];
         if self.family() == Some(Family::Redis) && newest.0 >= MODULES_SINCE && self.rows(newest).next().is_some() { MODULES } else { &[] }
+    }
+
+    pub(crate) fn has_modules(&self) -> bool {
+        !self.modules().is_empty()
+    }
+
+    pub(crate) fn is_alpine(&self) -> bool {
+        self.tag.as_deref().is_some_and(|tag| tag.contains("alpine"))
+    }
+
+    /// Whether it declares `/data` as a volume; `None` if that depends on when it was built.
+    pub(crate) fn declares_data_volume(&self) -> Option<bool> {
+        let newest = self.versions()[1];
+        let is_rebuilt = self.digest.is_none()
+            && self.tag.as_deref().is_none_or(|tag| tag.split('-').take(1).all(|version| version.matches('.').count() < 2));
+        match self.family()? {
+            _ if self.digest.is_some() && self.major().is_none() => None,
+            Family::Redis if newest.0 < 8 => Some(true),
+            Family::Redis if self.versions()[0] > (8, 2) || is_rebuilt && newest > (8, 2) => Some(false),
+            Family::Valkey if newest.0 >= 9 || is_rebuilt => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Whether it may have a command that a plain Redis 7.0 lacks. `is_known` says that some Redis has one of this name.
+    pub(crate) fn may_add_command(&self, name: &str, is_known: bool) -> bool {
+        let newest = self.versions()[1];
+        let last_in_table = if self.family() == Some(Family::Valkey) { (7, 2) } else { (8, 2) };
+        match first_version_with(name) {
+            _ if name.contains('.') => self.has_modules(),
+            Some(since) => since > (7, 0) && since <= newest,
+            None => !is_known && newest > last_in_table,
+        }
+    }
+
+    /// Whether the command came after every version that the tag may stand for.
+    pub(crate) fn lacks_command(&self, name: &str) -> bool {
+        first_version_with(name).is_some_and(|since| since > self.versions()[1])
+    }
+
+    /// Whether it may have a setting that a plain Redis 7.0 lacks.
+    pub(crate) fn may_add_setting(&self, name: &str) -> bool {
+        self.adds_setting(name) || self.rows(self.versions()[1]).any(|row| row.new_settings.split_whitespace().any(|new| new == name))
     }
 
     /// Whether its entry point loads the module at this path.

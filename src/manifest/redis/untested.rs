@@ -126,6 +126,11 @@ pub(crate) fn partly_unknown(index: &Index<'_>, roles: &Roles) -> Vec<String> {
 }
 
 impl Object {
+    /// Whether it is a custom resource with a pod template, such as a Rollout.
+    pub(crate) fn is_custom_workload(&self) -> bool {
+        !is_built_in(self.api_version()) && self.at("/spec/template/spec/containers").is_some()
+    }
+
     /// Why no run of this workload would show what it does when it is deployed, and where.
     pub(crate) fn obstacle(&self) -> Option<(Place, String)> {
         self.compose_obstacle().or_else(|| {

@@ -3,7 +3,7 @@
 use super::{Clock, Evidence, EvidenceError, Excerpts, run_id, slug};
 use crate::{
     base::redact::Redactor,
-    verdicts::{Outcome, ScenarioResult},
+    verdicts::{Outcome, Qualifier, ScenarioResult},
 };
 use nix::sys::statvfs::statvfs;
 use std::{
@@ -216,8 +216,12 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     for told in causes.chain(&mut result.notes).chain(&mut result.retried) {
         *told = clean(told);
     }
+    for record in &mut result.assumed {
+        record.subject = clean(&record.subject);
+        record.text = clean(&record.text);
+    }
     for qualifier in &mut result.qualifiers {
-        if let crate::verdicts::Qualifier::NotAsked { member, reason } = qualifier {
+        if let Qualifier::NotAsked { member, reason } | Qualifier::Assumed { phrase: member, reason } = qualifier {
             (*member, *reason) = (clean(member), clean(reason));
         }
     }

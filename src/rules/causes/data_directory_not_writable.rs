@@ -10,10 +10,11 @@ use crate::{
 pub(super) const RULE: Rule = Rule {
     id: "data-directory-not-writable",
     explanation: "A new disk belongs to root. A Redis that runs as another user cannot save there: it crashes, answers `MISCONF`, or \
-        fails to save at shutdown. A read-only mount has the same effect. The image of Redis 8 takes over its directory only if \
+        fails to save at shutdown. A read-only mount or root has the same effect. The image of Redis 8 takes over its directory only if \
         that holds nothing else, and an ext4 disk has `lost+found`.",
     fix: "Set `fsGroup` in the pod's `securityContext` to the group that Redis runs as.",
     confirm,
+    predict: |facts| Vec::from_iter(read_only_root(facts)),
     check,
     doubts: Event::ALL,
     example: Some(["pod: {securityContext: {runAsUser: 1000}}", "pod: {securityContext: {runAsUser: 1000, fsGroup: 1000}}"]),
@@ -75,6 +76,28 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     (is_claim && !is_given).then(|| facts.warn_at("securityContext/runAsUser", why))
 }
 
+/// A run is too short for the first snapshot, so it reports this too.
+fn read_only_root(facts: &Facts<'_>) -> Option<Explanation> {
+    const FIELD: &str = "securityContext/readOnlyRootFilesystem";
+    let data = &facts.redis.data;
+    let image = &facts.redis.server.id.image;
+    facts.value(FIELD).filter(|is_on| **is_on == true && data.volume == Volume::Container && facts.redis.unknown_dir.is_none())?;
+    let is_on_root = match data.dir.split('/').nth(1) {
+        Some("data") => image.declares_data_volume() == Some(false),
+        Some("dev") => false,
+        _ => image.is_official(),
+    };
+    let effect = match facts.persistence().filter(|_| is_on_root)? {
+        (true, _) if data.below.is_empty() => "it would not start",
+        (_, true) if facts.known("stop-writes-on-bgsave-error", "yes")? == "yes" => {
+            "after the first snapshot fails, it refuses every write"
+        }
+        _ => return None,
+    };
+    let why = format!("Redis cannot write to {}, which is on the read-only root: {effect}", data.dir);
+    Some(facts.warn_at(FIELD, why).fix("Mount a writable volume at the data directory."))
+}
+
 /// The entry point of Redis 8 on a disk that belongs to root.
 fn lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
     let (server, data) = (&facts.redis.server, &facts.redis.data);
@@ -96,5 +119,5 @@ fn lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![facts.fs_group().filter(|_| !facts.is_compose(&facts.redis.server))?])
+    Some(vec![facts.fs_group().filter(|_| !facts.is_compose(&facts.redis.server) && read_only_root(facts).is_none())?])
 }

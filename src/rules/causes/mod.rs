@@ -10,6 +10,7 @@ mod budget_blocks_drain;
 mod byte_order_mark;
 mod cache_and_queue_share_redis;
 mod cache_without_eviction;
+mod capability_dropped;
 mod claim_too_small;
 mod client_leaves_data;
 pub(super) mod clients_cannot_connect;
@@ -153,6 +154,7 @@ pub(super) const RULES: &[Rule] = &[
     data_on_no_volume::RULE,
     data_on_temporary_volume::RULE,
     persistence_off::RULE,
+    capability_dropped::RULE,
     data_directory_not_writable::RULE,
     out_of_memory::RULE,
     probe_kills_redis::RULE,

@@ -1,6 +1,7 @@
 //! Says in one line what a Redis keeps and who reaches it. What the manifests leave to a run is unknown.
 
 use crate::{
+    base::assumption::{Claim, Topic, hold},
     manifest::{
         Container, Object, Source,
         applications::{Connection, FaultKind},
@@ -33,6 +34,27 @@ impl Keeps {
         for (kept, _) in doubted {
             *kept = Kept::Unknown;
             self.doubt.get_or_insert_with(&why);
+        }
+    }
+
+    /// Takes back what an ignored field can decide, and names those that it may rest on.
+    fn hold_against_records(&mut self, object: &Object) {
+        let records = object.ignored_fields();
+        let needs_last_save = self.kept[1] != Kept::All;
+        let mut ignored = BTreeSet::new();
+        for event in EVENTS {
+            let topics: &[Topic] = match (event.spec().graceful, needs_last_save) {
+                (false, _) => &[Topic::Start],
+                (true, false) => &[Topic::Start, Topic::Stop],
+                (true, true) => &[Topic::Start, Topic::Stop, Topic::LastSave],
+            };
+            match hold(Claim::Pass, topics, &records) {
+                Ok(named) => ignored.extend(named.into_iter().map(|record| record.subject.as_str())),
+                Err(record) => self.doubt(&[event], || format!("{} may change that", record.subject)),
+            }
+        }
+        if !ignored.is_empty() {
+            self.files = format!("{}, ignoring {}", self.files, enumeration(&Vec::from_iter(ignored)));
         }
     }
 
@@ -102,6 +124,7 @@ fn keeps(facts: &Facts<'_>, object: &Object, predicted: &[(&Rule, Explanation)])
     for (rule, _) in predicted {
         keeps.doubt(rule.doubts, || format!("see {}", rule.id));
     }
+    keeps.hold_against_records(object);
     for (events, why) in doubts(facts, object, keeps.kept[1] == Kept::LastSnapshot) {
         keeps.doubt(events, || why.to_owned());
     }
@@ -124,7 +147,6 @@ fn doubts(facts: &Facts<'_>, object: &Object, needs_last_save: bool) -> impl Ite
     let has_init = !object.is_of_compose() && facts.workload(server).is_some_and(|workload| workload.containers().any(may_change_data));
     let may_skip_last_save = || {
         facts.start_source() != Source::Written
-            || object.has_other_stop_signal()
             || ["lifecycle/preStop", "lifecycle/stopSignal"].iter().any(|field| facts.value(field).is_some())
             || facts.value("terminationGracePeriodSeconds").is_some_and(|seconds| *seconds == 0)
     };

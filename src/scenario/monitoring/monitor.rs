@@ -39,6 +39,15 @@ pub(crate) fn scrapes_more_than(set: &ManifestSet, exporter: &Exporter) -> bool 
     !set.of_kind("PodMonitor").all(selects_its_pods) || !set.of_kind("ServiceMonitor").all(is_for_exporter)
 }
 
+/// Whether a PodMonitor or a ServiceMonitor selects something of the manifests that is not the exporter.
+pub(crate) fn selects_more_than(set: &ManifestSet, exporter: &Exporter) -> bool {
+    let mut services = set.of_kind("Service").filter(|service| exporter.services.iter().all(|port| port.key != service.key()));
+    let mut workloads = set.workloads().filter(|workload| workload.object.key() != exporter.id.workload);
+    let of_pods = || set.of_kind("PodMonitor").filter_map(|monitor| monitor.at("/spec/selector"));
+    services.any(|service| set.of_kind("ServiceMonitor").any(|monitor| selects(monitor, service)))
+        || workloads.any(|workload| of_pods().any(|wanted| selector::matches(wanted, workload.labels())))
+}
+
 /// The same, with the ServiceMonitor and its endpoint.
 fn scrape<'set, 'role>(
     set: &'set ManifestSet,

@@ -10,14 +10,17 @@ use super::{
     tick,
 };
 use crate::{
-    base::wait::{pause, watched},
+    base::{
+        assumption::{Assumption, Effect, Kind},
+        wait::{pause, watched},
+    },
     report::{
         Event,
         evidence::{self, Evidence, EvidenceError},
     },
     scenario::{
         case::{Case, Places},
-        steps::{Circumstance, Failure, World, recommendations, survival::judge},
+        steps::{Circumstance, Failure, World, recommendations, stage::assumed, survival::judge},
     },
     verdicts::{Outcome, ScenarioResult},
 };
@@ -191,7 +194,14 @@ fn require_mutation(case: &Case, world: &World, end: &mut End) {
 fn complete_result(case: &Case, world: &mut World, end: End, result: &mut ScenarioResult) {
     let advice = end.failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
     let old_do_not_run = end.is_due_to(Circumstance::OldManifestsDoNotRun);
+    if end.is_due_to(Circumstance::Assumption) {
+        judge::discard_event(world);
+    }
     end.add_to(result);
+    result.assumed = assumed::records(&world.stage);
+    if let Some(why) = &result.retried {
+        result.assumed.push(Assumption::new(Kind::Repeated, Effect::None, "attempt", format!("the scenario ran again: {why}")));
+    }
     blocking::mark(slice::from_ref(case), slice::from_mut(result));
     result.evidence = Some(world.evidence().folder().to_path_buf());
     result.notes = world.notes();

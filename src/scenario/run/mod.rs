@@ -181,6 +181,7 @@ impl Runner {
             cause: None,
             gap: None,
             qualifiers: Vec::new(),
+            assumed: Vec::new(),
             steps: Vec::new(),
             last_step: None,
             step_lines: Vec::new(),

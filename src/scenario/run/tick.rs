@@ -1,9 +1,10 @@
 //! Decides what a scenario has earned whose steps have all passed. A step asks a narrow question; these are about the whole run.
 
 use crate::{
+    base::assumption::Assumption,
     scenario::{
         case::{Case, Crash, DEPLOYS},
-        steps::{Failure, Step, World, recommendations, survival::whole_run},
+        steps::{Failure, Step, World, recommendations, stage::assumed, survival::whole_run},
     },
     verdicts::{Qualifier, ScenarioResult},
 };
@@ -25,14 +26,15 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
     if let Some(Crash { cause, places, .. }) = crash.clone().filter(|_| case.is_tagged(DEPLOYS)) {
         return Err(Failure::violated(&cause.text).standing_at(places).caused_by(cause));
     }
-    let mut qualifiers = world.stage.changes();
 
     // Is the observation clean?
     match Box::pin(whole_run::warnings_of_run(world)).await {
         Ok(warnings) => recommendations::add_warnings(world, warnings),
         Err(failure) => {
-            let member = "Redis after the last step".to_owned();
-            qualifiers.push(Qualifier::NotAsked { reason: format!("{member} could not be observed: {failure}"), member });
+            world
+                .stage
+                .assumed
+                .add(Assumption::not_asked("Redis after the last step".into(), &format!("could not be observed: {failure}")));
         }
     }
 
@@ -42,8 +44,8 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
         return Err(Failure::skipped(premise.reason()));
     }
 
-    // Was every member asked?
-    qualifiers.append(&mut world.grounds.not_asked);
+    // Was every member asked, and what else did the run assume?
+    let qualifiers = assumed::hold_pass(&world.stage)?;
     Ok(Tick { qualifiers, crash })
 }
 

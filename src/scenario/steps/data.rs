@@ -1,7 +1,10 @@
 //! Steps about data: what clients write, and what is left of it.
 
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::{self, Assumption, Effect},
+        wait::{Look, Until},
+    },
     plan::spec::{Property, declare},
     scenario::steps::{
         Failure, Premise, Step, World,
@@ -264,7 +267,7 @@ async fn judge_shortened(world: &mut World, run: &Run, comparison: &Comparison, 
     let needed = masters.iter().filter_map(|master| if let Persistence::Snapshot { changes } = master { Some(*changes) } else { None });
     let before = run.observation.borrow().before.view.clone();
     let has_failed_over = run.shard_masters().iter().any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod));
-    world.stage.shortened = Some(match (late, needed.max()) {
+    let by = match (late, needed.max()) {
         _ if has_failed_over => "replication",
         (Some(late), _) => {
             world.not_asked("a crash".into(), &format!("would lose more: this fault kept the data, but {late}"));
@@ -279,7 +282,9 @@ async fn judge_shortened(world: &mut World, run: &Run, comparison: &Comparison, 
             "the save rules"
         }
         (None, None) => "appendfsync",
-    });
+    };
+    let text = format!("a long bound on lost writes was judged by {by} and a shortened run");
+    world.stage.assumed.add(Assumption::new(assumption::Kind::Shortened, Effect::Helps, by, text));
     Ok(())
 }
 

@@ -42,6 +42,8 @@ pub(crate) enum Circumstance {
     OldManifestsDoNotRun,
     /// The manifests cannot be built, so nothing was deployed.
     BuildError,
+    /// A difference between the run and production can have decided the verdict.
+    Assumption,
 }
 
 #[derive(Clone, Debug)]

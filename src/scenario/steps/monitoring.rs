@@ -1,7 +1,10 @@
 //! Steps about what Prometheus sees: exporters, alerts and dashboards.
 
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::{Assumption, Effect, Kind},
+        wait::{Look, Until},
+    },
     manifest::{Place, roles},
     plan::{
         built_in::BuiltIns,
@@ -10,7 +13,7 @@ use crate::{
     scenario::{
         monitoring::{
             Blame, Course, Dashboard, Expected, Inputs, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector,
-            Trouble, Value, monitored, scrapes_more_than, target, why_early, why_silent, wrong_labels,
+            Trouble, Value, monitored, scrapes_more_than, selects_more_than, target, why_early, why_silent, wrong_labels,
         },
         steps::{
             Failure, Premise, Step, World,
@@ -334,7 +337,12 @@ async fn the_client_is_scraped(world: &mut World) -> Step {
             .any(|selector| world.stage.built_ins().client_metrics().any(|client| client.names().contains(&selector.name())))
     };
     let readers: Vec<&Rule> = rules.iter().filter(reads_client).collect();
-    if readers.is_empty() || scrapes_more_than(&set, &world.stage.exporters()?[0]) {
+    if readers.is_empty() || selects_more_than(&set, &world.stage.exporters()?[0]) {
+        return Ok(());
+    }
+    if scrapes_more_than(&set, &world.stage.exporters()?[0]) {
+        let text = "the monitor for the cache's client selects nothing in these manifests; check its selector against your application";
+        world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Helps, "a client that the monitor selects", text));
         return Ok(());
     }
     let problem = "reads metrics of the cache's client, which no ServiceMonitor or PodMonitor of the manifests scrapes";

@@ -14,7 +14,7 @@ mod postgres;
 mod redis;
 mod reference;
 mod registry;
-mod shell;
+pub(in crate::targets) mod shell;
 pub(in crate::targets) mod skeleton;
 
 use crate::{
@@ -75,6 +75,13 @@ pub struct Image {
     pub fixture: Option<&'static str>,
     /// The image itself, where it came from a registry: then it brings all files, and nothing of this machine is shown.
     pub unpacked: Option<Unpacked>,
+}
+
+impl Image {
+    /// The directories that a stand-in declares as volumes.
+    pub(in crate::targets) fn volumes_of_stand_in(&self, image: &ImageRef) -> Vec<PathBuf> {
+        self.directories.keys().filter(|_| image.declares_data_volume() != Some(false)).cloned().collect()
+    }
 }
 
 /// What stands for images.
@@ -306,7 +313,7 @@ impl Programs {
         if let Some(redis) = self.redis_for(&reference) {
             let redis = redis.map_err(|reason| lacking(image, reason.clone()))?;
             let official = official(redis, &self.own, reference.tag.as_deref().unwrap_or_default());
-            return Ok(if reference::is_valkey(&reference) { of_valkey(official) } else { official });
+            return Ok(if reference::is_valkey(&reference) { of_valkey(official, &reference, &self.own) } else { official });
         }
         if let Some(Chosen { program, .. }) = self.chosen_for(&reference) {
             return Ok(named(&program.file_name().unwrap_or_default().to_string_lossy(), program, Vec::new()));
@@ -384,7 +391,10 @@ fn official(redis: &Redis, own: &Path, tag: &str) -> Image {
 }
 
 /// Valkey's image has the programs and the user under names of its own, too.
-fn of_valkey(mut image: Image) -> Image {
+fn of_valkey(mut image: Image, reference: &ImageRef, own: &Path) -> Image {
+    if let Some(cli) = image.programs.get("redis-cli").cloned().filter(|_| reference.versions()[1].0 >= 9) {
+        image.programs.extend([(entrypoint::REAL_CLI.to_owned(), cli), ("redis-cli".to_owned(), own.to_owned())]);
+    }
     let named = |(name, path): (&String, &PathBuf)| Some((format!("valkey-{}", name.strip_prefix("redis-")?), path.clone()));
     let programs: Vec<_> = image.programs.iter().filter_map(named).collect();
     image.programs.extend(programs);

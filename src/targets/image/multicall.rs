@@ -31,6 +31,7 @@ pub fn multicall() -> Option<ExitCode> {
         entrypoint::NAME => Some(entrypoint::entrypoint(rest)),
         "redis-server" | "valkey-server" => Some(entrypoint::server("redis-server", &rest)),
         "redis-sentinel" | "valkey-sentinel" => Some(entrypoint::server("redis-sentinel", &rest)),
+        "redis-cli" | "valkey-cli" if Path::new(entrypoint::REAL_CLI).exists() => Some(entrypoint::valkey_cli(&rest)),
         grep::NAME => Some(grep::grep(&rest)),
         _ if rest.first().is_some_and(|first| first == PAUSE) => Some(pause()),
         _ if rest.first().is_some_and(|first| first == GLUTTON) => Some(glutton()),

@@ -27,7 +27,7 @@ pub(super) fn shell(image: &ImageRef) -> Image {
 }
 
 /// The tools that the busybox of this machine plays; none where there is no busybox.
-fn applets() -> &'static BTreeMap<String, PathBuf> {
+pub(in crate::targets) fn applets() -> &'static BTreeMap<String, PathBuf> {
     static APPLETS: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
     APPLETS.get_or_init(|| {
         let Ok(busybox) = which::which("busybox") else { return BTreeMap::new() };

@@ -48,6 +48,7 @@ async fn a_read_only_root_is_read_only() -> Result<()> {
     let ask = "for at in / /tmp /etc /usr/local /mounted/kept; do touch $at/x 2>/dev/null && echo \"$at is writable\"; done; touch /mounted/volume/x /dev/shm/x /data/x && echo volume";
     let said = script(&pod, "read-only", ask, |spec| {
         spec.root.read_only = true;
+        spec.root.volumes = vec!["/data".into()];
         spec.mounts = vec![
             Mount { source: volume.clone(), target: "/mounted/volume".into(), read_only: false },
             Mount { source: volume.clone(), target: "/mounted/kept".into(), read_only: true },

@@ -110,6 +110,12 @@ impl Config {
         later.next().map(|(_, unknown)| unknown.clone())
     }
 
+    /// The names of the settings whose last line has other values than in `old`.
+    pub(crate) fn changed_since<'c>(&'c self, old: &'c Self) -> impl Iterator<Item = &'c str> {
+        let names = self.settings.keys().chain(old.settings.keys().filter(|name| !self.settings.contains_key(*name)));
+        names.map(String::as_str).filter(|name| self.setting(name).map(|new| &new.values) != old.setting(name).map(|old| &old.values))
+    }
+
     /// Whether it has a line that may set anything.
     pub(crate) fn has_unknown_lines(&self) -> bool {
         !self.anything.is_empty()

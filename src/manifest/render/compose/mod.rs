@@ -8,6 +8,7 @@ mod dns;
 mod dockerfile;
 mod env_file;
 mod environment;
+mod fields;
 mod identity;
 mod merge;
 mod misplaced;
@@ -16,6 +17,7 @@ mod network;
 mod paths;
 mod port;
 mod resolve;
+mod security;
 mod service;
 mod storage;
 #[cfg(test)]
@@ -43,7 +45,7 @@ use crate::{
         trust::Trust,
     },
     manifest::{
-        Edit, Family, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
+        Edit, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
         object::{
             files,
             image::is_name_of_a_server,
@@ -68,18 +70,18 @@ pub(in crate::manifest) use paths::{
 pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of};
 pub(crate) use resolve::project_name;
 use serde_json::{Value, json};
-pub(crate) use service::is_field as is_service_field;
+pub(crate) use fields::is_field as is_service_field;
 use std::{
     borrow::Cow,
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
-pub(crate) use storage::{CONTAINER_LAYER, keep_anonymous_volumes, with_image_volumes};
+pub(crate) use storage::{CONTAINER_LAYER, has_owner_of_image, keep_anonymous_volumes, with_image_volumes};
 pub(crate) use volume_names::with_claim_names_of;
 pub(crate) use words::in_compose_words;
 
 /// The label by which Docker Compose marks what belongs to a service; its value is the service's name.
-const SERVICE: &str = "com.docker.compose.service";
+pub(crate) const SERVICE: &str = "com.docker.compose.service";
 
 /// The annotation of a service that cannot run here, with the reason. Its place is under the same key.
 const OBSTACLE: &str = "redis-conformance.io/obstacle";
@@ -183,12 +185,14 @@ impl Project {
     fn check(&self, name: &str, service: &Value) -> Result<(), ManifestError> {
         let is_whole = self.unread.is_empty() && !self.unset_in(name).any(|(_, usage)| ["volumes", "depends_on"].contains(&&*usage.field));
         let is_needed = |(other, needs): &(&String, &Value)| self.model["services"].get(other).is_none() && needs["required"] != false;
-        let (place, words) = if let Some((other, _)) = map(service, "/depends_on").iter().find(is_needed).filter(|_| is_whole) {
+        let (place, words) = if let Some(place) = self.written.files.iter().find_map(|file| file.repeated_key.clone()) {
+            (place, "this key is defined twice, which Docker Compose refuses: merge the two, or remove one".to_owned())
+        } else if let Some((other, _)) = map(service, "/depends_on").iter().find(is_needed).filter(|_| is_whole) {
             (
                 self.place(name, "depends_on", other),
                 format!("{name} depends on {other}, and there is no such service: add it or correct the name"),
             )
-        } else if let Some(field) = map(service, "").keys().find(|field| !service::is_field(field)) {
+        } else if let Some(field) = map(service, "").keys().find(|field| !fields::is_field(field)) {
             (self.place(name, field, ""), format!("Docker Compose knows no field `{field}`: correct the name"))
         } else if let Some(volume) = storage::named_volumes(service).find(|volume| is_whole && self.model["volumes"].get(volume).is_none())
         {
@@ -288,6 +292,8 @@ impl Project {
             let name = object.service_name().to_owned();
             self.check(&name, &self.model["services"][&name])?;
             self.note_unset(object, &name);
+            self.restrict(object, &name, roles.redis.iter().find(|redis| redis.server.id == server.id));
+            self.record_ignored(object, &name, &Vec::from_iter(server.configured_masters().map(String::as_str)));
             if let Some(build) = self.redis_build(&self.model["services"][&name]) {
                 annotate(object, BUILD, build.digest(&self.trust));
             }
@@ -304,6 +310,7 @@ impl Project {
                 set.settle();
             }
         }
+        set.remarks.extend(set.objects.iter().flat_map(Object::remarks_on_ignored_fields));
         Ok((set, untested))
     }
 
@@ -392,12 +399,16 @@ impl Project {
         let name = object.service_name().to_owned();
         let service = &self.model["services"][&name];
         let place = |field: &str, holding: &str| self.place(&name, field, holding);
-        if redis.data.volume == Volume::Container && !storage::is_in_memory(&self.model, service, dir) {
-            // The official image declares /data as a volume up to Redis 7. Docker Compose keeps such a volume until `down`.
-            let is_declared = id.image.family() == Some(Family::Redis) && id.image.major().is_some_and(|major| major <= 7);
-            let is_in_data = Path::new(dir).starts_with("/data");
+        let is_in_data = Path::new(dir).starts_with("/data");
+        // Docker Compose keeps a volume that the image declares until `down`.
+        let is_declared = if is_in_data { id.image.declares_data_volume() } else { id.image.is_official().then_some(false) };
+        let is_writable = !security::is_read_only(service) || is_declared != Some(false);
+        if redis.data.volume == Volume::Container && is_writable && !storage::is_in_memory(&self.model, service, dir) {
             self.mark_misplaced_volume(object, redis);
-            storage::implicit(object, dir, is_declared && is_in_data, &place("image", ""));
+            storage::implicit(object, dir, is_declared == Some(true), &place("image", ""));
+            if security::is_read_only(service) && is_declared.is_none() {
+                self.ignore(object, "read_only", &Value::Null);
+            }
             if !is_in_data {
                 let words = format!("{name} keeps its data in {dir}, in the container itself: `up --force-recreate` loses it as well");
                 set.remarks.push((place("command", ""), words));

@@ -20,7 +20,6 @@ const SHARED_LOOPBACK: &str = "/network_mode";
 /// The same for a service that another one waits for with `condition: service_healthy`.
 const AWAITED: &str = "/depends_on";
 const ON_HOST: &str = "/on-host";
-const OTHER_SIGNAL: &str = "/other-stop-signal";
 /// Container names with a higher number are not looked for.
 const MOST_CONTAINERS: u64 = 1000;
 
@@ -126,9 +125,8 @@ impl Project {
                 marks.entry(other).or_default().push((AWAITED.to_owned(), self.place(name, "depends_on", other)));
             }
             let mode = text(service, "/network_mode");
-            let has_other_signal = !["", "SIGTERM", "TERM", "SIGINT", "INT"].contains(&text(service, "/stop_signal"));
-            for (key, field, holds) in [(ON_HOST, "network_mode", mode == HOST_MODE), (OTHER_SIGNAL, "stop_signal", has_other_signal)] {
-                marks.entry(name).or_default().extend(holds.then(|| (key.to_owned(), self.place(name, field, ""))));
+            if mode == HOST_MODE {
+                marks.entry(name).or_default().push((ON_HOST.to_owned(), self.place(name, "network_mode", "")));
             }
             for sharing in
                 mode.strip_prefix("service:").into_iter().chain((mode == HOST_MODE || mode.contains(':')).then_some(name.as_str()))
@@ -143,7 +141,7 @@ impl Project {
     }
 }
 
-fn network_keys(service: &Value) -> impl Iterator<Item = &str> {
+pub(super) fn network_keys(service: &Value) -> impl Iterator<Item = &str> {
     let networks = map(service, "/networks");
     networks.keys().map(String::as_str).chain(networks.is_empty().then_some("default"))
 }
@@ -156,11 +154,6 @@ impl Object {
     /// Whether a Compose service has `network_mode: host`.
     pub(crate) fn is_on_host(&self) -> bool {
         self.places.contains_key(ON_HOST)
-    }
-
-    /// Whether a Compose service is stopped by a signal at which Redis does not save.
-    pub(crate) fn has_other_stop_signal(&self) -> bool {
-        self.places.contains_key(OTHER_SIGNAL)
     }
 
     /// Whether other containers or the host reach a Compose service at `127.0.0.1`.

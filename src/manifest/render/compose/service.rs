@@ -1,4 +1,4 @@
-//! Makes a Deployment of a service; what it cannot carry out it names.
+//! Makes a Deployment of a service.
 
 use super::{Project, Remarks, SERVICE, canonical::scalar, command::Command, port::Port};
 use crate::manifest::{
@@ -13,66 +13,16 @@ use serde_json::{Value, json};
 use std::collections::HashSet;
 
 pub(super) const POD: &str = "/spec/template/spec";
-const CONTAINER: &str = "/spec/template/spec/containers/0";
+pub(super) const CONTAINER: &str = "/spec/template/spec/containers/0";
 
-/// Fields that are read, here or in `storage`.
-const READ: &[&str] = &[
-    "command",
-    "configs",
-    "container_name",
-    "deploy",
-    "entrypoint",
-    "environment",
-    "expose",
-    "healthcheck",
-    "hostname",
-    "image",
-    "mem_limit",
-    "ports",
-    "restart",
-    "scale",
-    "secrets",
-    "stop_grace_period",
-    "tmpfs",
-    "user",
-    "volumes",
-    "working_dir",
-];
-
-/// Fields that change nothing of what a Redis keeps or whom it answers; those about files are resolved before.
-const HARMLESS: &[&str] = &[
-    "annotations",
-    "attach",
-    "build",
-    "cpu_count",
-    "cpu_shares",
-    "cpus",
-    "depends_on",
-    "develop",
-    "env_file",
-    "extends",
-    "init",
-    "labels",
-    "logging",
-    "mem_reservation",
-    "networks",
-    "oom_score_adj",
-    "platform",
-    "profiles",
-    "pull_policy",
-    "stdin_open",
-    "tty",
-];
-
-/// The other fields of the specification.
-const IGNORED: &str = "blkio_config cap_add cap_drop cgroup cgroup_parent cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpuset \
-    credential_spec device_cgroup_rules devices dns dns_opt dns_search domainname external_links extra_hosts gpus group_add ipc isolation \
-    label_file links mac_address mem_swappiness memswap_limit models network_mode oom_kill_disable pid pids_limit post_start pre_start \
-    pre_stop privileged provider pull_refresh_after read_only runtime security_opt shm_size stop_signal storage_opt sysctls ulimits use_api_socket \
-    userns_mode uts volume_driver volumes_from";
-
-pub(crate) fn is_field(name: &str) -> bool {
-    READ.contains(&name) || HARMLESS.contains(&name) || IGNORED.split(' ').any(|field| field == name) || name.starts_with("x-")
+/// The number of a user or group of the official images.
+pub(super) fn user_id(name: &str) -> Option<u32> {
+    match name {
+        "root" => Some(0),
+        "redis" | "valkey" => Some(999),
+        "nobody" | "nogroup" => Some(65534),
+        number => number.parse().ok(),
+    }
 }
 
 pub(super) fn replicas(service: &Value) -> u64 {
@@ -98,7 +48,7 @@ pub(super) fn append(object: &mut Object, list_at: &str, entry: Value, place: &P
     put(object, &at, entry, place);
 }
 
-fn put(object: &mut Object, at: &str, value: Value, place: &Place) {
+pub(super) fn put(object: &mut Object, at: &str, value: Value, place: &Place) {
     pointer::set(&mut object.json, at, value);
     object.places.insert(at.to_owned(), place.clone());
 }
@@ -137,7 +87,6 @@ impl<'p> Pod<'p> {
         pod.health();
         pod.storage();
         pod.ports();
-        pod.left();
         (std::iter::once(pod.deployment).chain(pod.others).collect(), pod.remarks)
     }
 
@@ -181,16 +130,17 @@ impl<'p> Pod<'p> {
         if let Some(folder) = self.service["working_dir"].as_str() {
             self.put(&format!("{CONTAINER}/workingDir"), json!(folder), "working_dir");
         }
+        if let Some(host) =
+            self.service["hostname"].as_str().filter(|host| (1..64).contains(&host.len()) && super::names::allowed(host) == *host)
+        {
+            self.put(&format!("{POD}/hostname"), json!(host), "hostname");
+        }
         let grace = seconds(&self.service["stop_grace_period"]).unwrap_or(10);
         self.put(&format!("{POD}/terminationGracePeriodSeconds"), json!(grace), "stop_grace_period");
         let user = scalar(&self.service["user"]);
-        let mut ids = user.split(':').map(|id| match id {
-            "root" => Ok(0),
-            "redis" | "valkey" => Ok(999),
-            number => number.parse::<u32>(),
-        });
-        if let Some(Ok(id)) = ids.next() {
-            let group = ids.next().and_then(Result::ok);
+        let mut ids = user.split(':').map(user_id);
+        if let Some(id) = ids.next().flatten() {
+            let group = ids.next().flatten();
             // A folder of the host is taken to belong to this user.
             self.put(
                 &format!("{POD}/securityContext"),
@@ -236,15 +186,6 @@ impl<'p> Pod<'p> {
                 let own = json!({ "name": port.name(), "containerPort": port.target, "protocol": port.protocol });
                 append(&mut self.deployment, &format!("{CONTAINER}/ports"), own, &place);
             }
-        }
-    }
-
-    /// Names what is not carried out and could matter.
-    fn left(&mut self) {
-        let fields = self.service.as_object().into_iter().flatten();
-        let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false));
-        for (field, _) in fields.filter(|(name, value)| is_set(value) && IGNORED.split(' ').any(|ignored| ignored == *name)) {
-            self.remark(field, "", format!("`{field}` of {} is ignored", self.name));
         }
     }
 }

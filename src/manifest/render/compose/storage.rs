@@ -8,7 +8,7 @@ use super::{
 use crate::{
     base::root::{Root, Under as _},
     manifest::{
-        ManifestError, ManifestSet, Object, Place, Roles,
+        Family, ManifestError, ManifestSet, Object, Place, Roles, Workload,
         object::{
             files,
             json::{list, map, text},
@@ -31,6 +31,10 @@ pub(super) const MOUNTS: &str = "/spec/template/spec/containers/0/volumeMounts";
 pub(crate) const CONTAINER_LAYER: &str = "container-layer";
 /// The name of an anonymous volume that the image declares.
 const OF_IMAGE: &str = "volume-of-image";
+/// The init container that gives a new volume its owner.
+const NEW_VOLUME: &str = "new-volume";
+/// Files of the host that only set the time zone.
+const TIME_ZONE: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
 
 /// What a path in a container is kept on.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,14 +69,22 @@ fn is_tmpfs(model: &Value, name: &str) -> bool {
     model["volumes"][name]["driver_opts"]["type"] == "tmpfs"
 }
 
-/// Whether the service keeps this path in memory, which a restart empties.
+/// The folders that a service keeps in memory, which a restart empties.
+pub(super) fn in_memory(model: &Value, service: &Value) -> Vec<String> {
+    let is_memory = |source: &Source| *source == Source::Memory || matches!(source, Source::Named(name) if is_tmpfs(model, name));
+    let mounts = list(service, "/volumes").iter().map(mount).filter(|(source, ..)| is_memory(source)).map(|(_, target, _)| target);
+    list(service, "/tmpfs").iter().filter_map(|entry| entry.as_str()?.split(':').next()).map(str::to_owned).chain(mounts).collect()
+}
+
 pub(super) fn is_in_memory(model: &Value, service: &Value, path: &str) -> bool {
-    let is_it = |target: &str| target.split(':').next().is_some_and(|target| Path::new(path).starts_with(target));
-    let mut mounts = list(service, "/volumes").iter().map(mount);
-    list(service, "/tmpfs").iter().filter_map(Value::as_str).any(is_it)
-        || mounts.any(|(source, target, _)| {
-            is_it(&target) && (source == Source::Memory || matches!(&source, Source::Named(name) if is_tmpfs(model, name)))
-        })
+    in_memory(model, service).iter().any(|folder| Path::new(path).starts_with(folder))
+}
+
+/// Keeps those folders writable under a read-only root.
+pub(super) fn mount_memory(deployment: &mut Object, model: &Value, service: &Value, place: &Place) {
+    for folder in in_memory(model, service) {
+        put(deployment, json!({ "emptyDir": { "medium": "Memory" } }), json!({ "mountPath": folder }), place);
+    }
 }
 
 pub(super) fn named_volumes(service: &Value) -> impl Iterator<Item = String> {
@@ -95,25 +107,45 @@ pub(crate) fn with_image_volumes(set: &ManifestSet, declared: &BTreeMap<String, 
         let Some((mount, volume)) = find(MOUNTS).zip(find(&format!("{POD}/volumes"))) else { continue };
         let directory = Path::new(text(&service.json, &format!("{mount}/mountPath")));
         let name = if volumes.iter().any(|volume| directory.starts_with(volume)) { OF_IMAGE } else { CONTAINER_LAYER };
-        for at in [mount, volume] {
+        let of_init: Vec<String> =
+            service.items_at(&format!("{POD}/initContainers")).filter_map(|(init, _)| find(&format!("{init}/volumeMounts"))).collect();
+        for at in [mount, volume].into_iter().chain(of_init) {
             pointer::set(&mut service.json, &format!("{at}/name"), name.into());
         }
     }
     set
 }
 
-/// Docker gives a new named volume the owner and mode of the image's directory. That matters if `user` replaces the image's own.
+/// Whether the data directory of a service begins with the owner that it has in the image.
+pub(crate) fn has_owner_of_image(service: &Object) -> bool {
+    service.is_of_compose() && list(&service.json, &format!("{POD}/initContainers")).iter().any(|init| init["name"] == NEW_VOLUME)
+}
+
+/// Whether Redis depends on the owner of a new volume: it has a `user`, or root lacks a capability.
+fn depends_on_owner(deployment: &Object, redis: &Redis) -> bool {
+    let has = |name: &str| Workload::of(deployment).is_some_and(|pod| pod.containers().all(|container| container.has_capability(name)));
+    let user = deployment.at(&format!("{POD}/securityContext/runAsUser")).and_then(Value::as_u64).unwrap_or(0);
+    match &redis.data.volume {
+        // A folder of the host is taken to belong to the user that Redis runs as.
+        Volume::Claim { name, .. } if name.starts_with("folder-") => user == 0 && has("SETUID") && !has("CHOWN"),
+        Volume::Claim { .. } | Volume::EmptyDir { .. } | Volume::Container if user == 0 => !has("CHOWN") || !has("DAC_OVERRIDE"),
+        Volume::Claim { .. } => true,
+        Volume::EmptyDir { .. } | Volume::Container => user != 999 && redis.server.id.image.family() == Some(Family::Redis),
+        _ => false,
+    }
+}
+
+/// Docker gives a new volume the owner and mode of the image's directory.
 pub(super) fn give_owner_of_image(deployment: &mut Object, redis: &Redis) {
     let context = format!("{POD}/securityContext");
-    let is_named = matches!(&redis.data.volume, Volume::Claim { name, .. } if !name.starts_with("folder-"));
-    if !is_named || deployment.at(&format!("{context}/runAsUser")).is_none_or(|user| *user == 0) {
-        return;
-    }
+    let path = if redis.data.mount_path.is_empty() { &redis.data.dir } else { &redis.data.mount_path };
+    let mount = list(&deployment.json, MOUNTS).iter().find(|mount| Path::new(text(mount, "/mountPath")) == Path::new(path));
+    let Some(volume) = mount.filter(|_| depends_on_owner(deployment, redis)).map(|mount| mount["name"].clone()) else { return };
     let script = r#"[ -n "$(ls -A /new)" ] || { [ -d "$0" ] || set -- /; chown "$(stat -c %u:%g "${1:-$0}")" /new; chmod "$(stat -c %a "${1:-$0}")" /new; }"#;
     let copy = json!({
-        "name": "new-volume", "image": deployment.at(&format!("{}/image", redis.server.id.pointer)), "securityContext": { "runAsUser": 0 },
-        "command": ["sh", "-c", script, redis.data.mount_path],
-        "volumeMounts": [{ "name": deployment.at(&format!("{}/name", redis.data.mount)), "mountPath": "/new" }],
+        "name": NEW_VOLUME, "image": deployment.at(&format!("{}/image", redis.server.id.pointer)), "securityContext": { "runAsUser": 0 },
+        "command": ["sh", "-c", script, path],
+        "volumeMounts": [{ "name": volume, "mountPath": "/new" }],
     });
     append(deployment, &format!("{POD}/initContainers"), copy, &redis.data.place);
     pointer::remove(&mut deployment.json, &format!("{context}/fsGroup"));
@@ -215,6 +247,7 @@ impl Pod<'_> {
                         pointer::set(&mut self.deployment.json, &format!("{MOUNTS}/{last}/subPath"), below.clone());
                     }
                 }
+                Source::Path(_) if TIME_ZONE.contains(&target.as_str()) => {}
                 Source::Path(path) => {
                     let path = self.project.path(&path);
                     // The name must be the same in every copy of the project.

@@ -19,14 +19,18 @@ use std::{collections::HashMap, path::Path, sync::Arc};
 pub(super) struct File {
     pub(super) text: String,
     pub(super) documents: Vec<Arc<Object>>,
+    /// A key that its mapping has already. Docker Compose refuses such a file.
+    pub(super) repeated_key: Option<Place>,
 }
 
 impl File {
     pub(super) fn read(path: &Path, root: &Root) -> Result<Self, ManifestError> {
         let text = files::read_text(path, root)?;
-        let (documents, _) = yaml::read_as(Dialect::Compose, &text, &Arc::new(path.to_owned()))
+        let (documents, remarks) = yaml::read_as(Dialect::Compose, &text, &Arc::new(path.to_owned()))
             .map_err(|error| ManifestError::NotYaml { place: error.place, words: error.words })?;
-        Ok(Self { text, documents: documents.into_iter().map(Arc::new).collect() })
+        // In this dialect the reader remarks on nothing else.
+        let repeated_key = remarks.into_iter().next().map(|(place, _)| place);
+        Ok(Self { text, repeated_key, documents: documents.into_iter().map(Arc::new).collect() })
     }
 
     /// The services of all its documents.

@@ -80,6 +80,16 @@ impl<'a> Attempt<'a> {
         all.err().unwrap_or_else(|| Failure::violated(seen))
     }
 
+    /// Whether each entry that admits the connection needs the label that the run gave its namespace.
+    pub(super) fn needs_added_label(&self) -> bool {
+        let no_labels = Map::new();
+        let unlabelled = Pod { namespace: self.namespace, labels: &self.labels, namespace_labels: Some(&no_labels), spec: &Value::Null };
+        let needs_it = |entry: &Entry<'_>| entry.peer.is_some_and(|peer| !unlabelled.unmet(peer, entry.policy.namespace()).is_empty());
+        let mut admitting = self.entries();
+        admitting.retain(|entry| self.unmet(entry).is_empty());
+        self.set.named("Namespace", "", self.namespace).is_none() && !admitting.is_empty() && admitting.iter().all(needs_it)
+    }
+
     fn new_rule(&self) -> String {
         format!("Add an ingress rule that admits this pod of {} on port {}.", self.namespace, self.port)
     }

@@ -1,6 +1,7 @@
 //! Steps about TLS: whom clients trust, and who answers without it.
 
 use crate::{
+    base::assumption::{Assumption, Effect, Kind},
     plan::spec::declare,
     scenario::{
         runbook::Block,
@@ -72,7 +73,8 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
     );
     let block = Block { place: world.stage.case.scenario.place.clone(), heading: String::new(), id: None, text, edits: Vec::new() };
     let folder = tempfile::tempdir().map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
-    world.stage.derived.certificate = true;
+    let doubt = "TLS may not work with a generated certificate (add a block `# runbook: tls-certificates` to README.md)";
+    world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Hinders, "certificate", doubt));
     world.stage.note(format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt"));
     let target = world.stage.target().await?;
     let names: String = hosts.map(|host| target.host(&host)).map(|host| format!(",DNS:{host},DNS:*.{host}")).collect();

@@ -2,7 +2,10 @@
 
 use super::ingress::Attempt;
 use crate::{
-    base::wait::pause,
+    base::{
+        assumption::{Assumption, Effect, Kind},
+        wait::pause,
+    },
     manifest::{
         Index, Place, Workload,
         network_policy::{Direction, Pod, not_evaluated},
@@ -194,10 +197,15 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
         let until = if *allowed { until } else { Instant::now() };
         let found = try_join_all(members.iter().map(|member| reaches(&visitor.client, &member.endpoint.host, *port, until)));
         let wrong: Vec<_> = members.iter().zip(found.await?).filter(|(_, found)| found.is_ok() != *allowed).collect();
-        let Some((_, Ok(detail) | Err(detail))) = wrong.first() else { continue };
-        let pods = wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
         let labels = from.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
         let attempt = Attempt { set: &index, redis, namespace: &from.namespace, labels, port: *port };
+        if *allowed && attempt.needs_added_label() {
+            let label = format!("the label `name: {}`", from.namespace);
+            let text = format!("the policy needs {label} on that namespace; the run added it, and neither a file nor Kubernetes does");
+            world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Helps, label, text));
+        }
+        let Some((_, Ok(detail) | Err(detail))) = wrong.first() else { continue };
+        let pods = wrong.iter().map(|(member, _)| member.name.as_str()).collect::<Vec<_>>().join(", ");
         let failure = if *allowed {
             attempt.kept_out(&format!("{from} does not reach port {port} of {pods} ({detail})"))
         } else {

@@ -1,7 +1,10 @@
 //! Steps about where the Redis of a set run, and on which volumes.
 
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::{Assumption, Effect, Kind},
+        wait::{Look, Until},
+    },
     manifest::{ObjectKey, Quantity, json, selector},
     plan::spec::declare,
     scenario::steps::{
@@ -69,7 +72,15 @@ declare!(a_cluster_with_nodes: NeedsNodes);
 /// Requires a target with at least this many nodes. On a smaller one the scenario counts as not tested.
 #[given(expr = "a cluster with {int} nodes")]
 async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
-    Ok(world.stage.target().await?.capability(Capability::Nodes(count)).await?)
+    let target = world.stage.target().await?;
+    target.capability(Capability::Nodes(count)).await?;
+    let takes_pods = |node: &&Value| json::list(node, "/spec/taints").iter().all(|taint| taint["effect"] != "NoSchedule");
+    let nodes = target.list("Node", None).await?.iter().filter(takes_pods).count();
+    if nodes > count as usize {
+        let text = format!("the cluster has {nodes} nodes, not {count}; to use fewer, begin with: When only {count} nodes are schedulable");
+        world.stage.assumed.add(Assumption::new(Kind::MoreNodes, Effect::Helps, format!("{nodes} nodes"), text));
+    }
+    Ok(())
 }
 
 declare!(only_so_many_take_pods: NeedsNodes, DisturbsCluster);
@@ -83,6 +94,9 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
         let name = json::text(node, "/metadata/name").to_owned();
         fault::cordon_node(target.as_ref(), &name).await?;
         world.data.cordoned.push(name);
+    }
+    if world.stage.applied().is_err() {
+        world.stage.assumed.withdraw(Kind::MoreNodes);
     }
     Ok(())
 }

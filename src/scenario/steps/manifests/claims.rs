@@ -240,7 +240,6 @@ declare!(applied_with_the_document_s_change_alone: MayAddObjects);
 /// Mounts the claim at the data directory as the document says, with nothing else that this would need, and applies that.
 #[when("the manifests are applied with the document's change alone")]
 async fn applied_with_the_document_s_change_alone(world: &mut World) -> Step {
-    world.stage.derived.added.push("claim");
     world.stage.apply_changed(".", |_, set| persist_literally(set)).await
 }
 

@@ -1,7 +1,7 @@
 //! Steps about the pods that the set asks for, and the address of one.
 
 use crate::{
-    base::wait::Look,
+    base::{assumption::Kind, wait::Look},
     manifest::{Object, ObjectKey, Place, Workload, json::holds},
     scenario::steps::{
         Failure, Step, World,
@@ -58,7 +58,7 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     // What asks for no pod now has none: scaled to zero, or due at another time.
     let asks = |object: &&Object| object.kind() != "CronJob" && Workload::of(object).is_some_and(|workload| workload.replicas() != Some(0));
     let workloads: Vec<_> = set.objects.iter().filter(asks).map(Object::key).filter(|key| world.stage.is_applied(key)).collect();
-    no_stand_in_hides_a_fault(&world.stage).inspect_err(|_| world.stage.doubt = None)?;
+    no_stand_in_hides_a_fault(&world.stage).inspect_err(|_| world.stage.assumed.withdraw(Kind::Invented))?;
     if workloads.is_empty() {
         return Err(Failure::violated("the set has no pod at all"));
     }

@@ -9,7 +9,7 @@ use crate::{
     },
     scenario::{
         protocol::Refusal,
-        steps::{BoundStep, Failure, Step, World, inspect, nearest, recommendations, with_fix},
+        steps::{BoundStep, Failure, Step, World, inspect, nearest, recommendations, stage::assumed, with_fix},
     },
     verdicts::{Qualifier, finding::Finding},
 };
@@ -75,13 +75,15 @@ async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) ->
     world.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
     let unmet = world.grounds.unmet.len();
     bound.call(world).await.map_err(|failure| with_fix(world, bound, failure))?;
+    assumed::hold_pass(&world.stage)?;
     world.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
 }
 
 /// What a report would print beside the tick, without the lines that an earlier call gave.
 pub(super) fn new_notes(world: &mut World) -> Vec<String> {
-    let qualifiers = world.stage.changes().into_iter().chain(world.grounds.not_asked.iter().cloned());
-    let notes = qualifiers.map(|qualifier| match qualifier {
+    // Without a tick, the step itself has failed.
+    let qualifiers = assumed::hold_pass(&world.stage).unwrap_or_default();
+    let notes = qualifiers.into_iter().map(|qualifier| match qualifier {
         Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
         change => format!("holds, {}", change.summary()),
     });

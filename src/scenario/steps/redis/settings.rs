@@ -63,7 +63,6 @@ impl World {
 /// Applies the variant with the settings that the step quotes.
 async fn apply_with(world: &mut World, name: &str, step: &gherkin::Step) -> Step {
     let text = step.docstring.as_deref().ok_or_else(|| Failure::broken("the feature quotes no settings"))?;
-    world.stage.derived.added.push("settings");
     world.stage.apply_changed(name, |_, set| paste(set, text)).await
 }
 

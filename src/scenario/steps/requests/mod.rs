@@ -21,6 +21,7 @@ mod search;
 mod send;
 mod shell;
 mod spelling;
+mod stand_in;
 mod truth;
 mod typed;
 

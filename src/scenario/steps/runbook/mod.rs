@@ -3,6 +3,7 @@
 mod procedure;
 
 use crate::{
+    base::assumption::Topic,
     manifest::{ObjectKey, Place},
     plan::{mutants::Change, spec::declare},
     scenario::{
@@ -167,6 +168,10 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
         world.stage.starts_what_is_named(&call.argv)?;
     }
     output.calls.iter().for_each(|call| world.stage.also_applied(&call.applied));
+    if output.calls.iter().any(|call| !call.lifecycle.stopped.is_empty()) {
+        world.stage.assumed.touch(Topic::Stop);
+        world.stage.assumed.touch(Topic::LastSave);
+    }
     if let Some(run) = &world.engine.run {
         output.calls.iter().for_each(|call| record_stops(run, call));
     }
@@ -186,9 +191,6 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     }
     let failed = Failure::violated(format!("{what} fails at {line} ({}): {}", output.ended, output.stderr.trim())).standing_at([line]);
     let Some(run) = world.engine.run.clone() else { return Err(failed) };
-    if output.calls.last().is_some_and(|call| misses_a_file_after_a_restart(&run, call)) {
-        return Err(failed.undecided_if(Some("here a restart keeps only the volumes of a container; put the file on one".into())));
-    }
     run.poll().await?;
     Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
 }
@@ -210,12 +212,6 @@ fn uses_own_data(what: &str, folder: &Path) -> Failure {
 fn record_stops(run: &Run, call: &KubectlCall) {
     call.lifecycle.stopped.iter().for_each(|container| run.record_stop(container, true));
     call.lifecycle.started.iter().for_each(|container| run.record_stop(container, false));
-}
-
-/// Docker keeps all files of a container that it restarts, so the same command may work there.
-fn misses_a_file_after_a_restart(run: &Run, call: &KubectlCall) -> bool {
-    let is_outside_the_data = call.stderr.contains("No such file") && !call.stderr.contains(run.plan.redis.data.dir.as_str());
-    is_outside_the_data && run.observation.borrow().faults.iter().any(|fault| !fault.stops.is_empty())
 }
 
 /// The container that was not started and that a command speaks of: beside Redis by its own name (`-c exporter`), elsewhere by its workload's

@@ -4,7 +4,7 @@ use crate::{
     manifest::{Object, ObjectKey, Place},
     scenario::steps::{
         Failure, Step, needs_applications,
-        stage::{Stage, exporters, obstacles::needed},
+        stage::{Stage, assumed, changes, exporters, obstacles::needed},
     },
     targets::{Applied, Refusal, TargetError, WithoutProgram, apply_accepted},
 };
@@ -19,6 +19,9 @@ impl Stage {
             self.needs_real_configuration()?;
         }
         let objects: &[Object] = &objects.iter().filter(|object| self.is_applied(&object.key())).cloned().collect::<Vec<_>>();
+        if let Some(read) = &self.as_read {
+            self.assumed.extend(changes::between(read, objects));
+        }
         let applied = match self.places.applied(&self.case) {
             None => self.apply_with_namespaces(objects).await?,
             Some(common) => {
@@ -31,6 +34,7 @@ impl Stage {
                 applied.clone()
             }
         };
+        self.assumed.extend(assumed::of_applied(self, &applied, objects));
         self.applied = Some(applied);
         Ok(())
     }
@@ -73,6 +77,7 @@ impl Stage {
     /// Takes over what the engine applied.
     pub(in crate::scenario::steps) fn was_applied(&mut self, applied: &Applied, all: &[Object]) {
         self.remark_on(applied, all);
+        self.assumed.extend(assumed::of_applied(self, applied, all));
         self.applied = Some(applied.clone());
     }
 

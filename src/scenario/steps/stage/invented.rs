@@ -1,7 +1,10 @@
 //! Keeps the invented values of stand-ins from deciding a guarantee. Any password will do; a setting must be the user's.
 
 use crate::{
-    base::redact::names::{CREDENTIALS, mentions},
+    base::{
+        assumption::{Assumption, Effect, Kind},
+        redact::names::{CREDENTIALS, mentions},
+    },
     manifest::{Object, ObjectKey, Roles, Workload, roles::Variable},
     scenario::steps::{Failure, Step, stage::Stage},
 };
@@ -71,7 +74,7 @@ impl Stage {
     /// A workload that runs without its ConfigMap may fail for that reason.
     fn doubt_settings_of(&mut self, workload: &ObjectKey) -> Step {
         if let Some(settings) = self.stand_ins_of(workload)?.iter().find(|key| key.kind == "ConfigMap") {
-            self.doubt = Some(supply(settings));
+            self.assumed.add(Assumption::new(Kind::Invented, Effect::Hinders, settings.to_string(), supply(settings)));
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The stage of a scenario: which manifests, on which target, and what applying them came to.
 
 pub(crate) mod admission;
+pub(crate) mod assumed;
 pub(super) mod crash;
 pub(crate) mod invented;
 pub(super) mod jobs;
@@ -50,17 +51,15 @@ pub(crate) struct Stage {
     pub(in crate::scenario::steps) notes: Vec<String>,
     /// The example programs that ran in the place of images.
     pub(crate) fixtures: Vec<String>,
-    pub(in crate::scenario::steps) derived: variants::confirm::Derived,
+    pub(crate) assumed: assumed::Assumed,
     places: Arc<Places>,
     target: Option<Arc<dyn Target>>,
     /// The same target, without the recording of its calls.
     unrecorded: Option<Arc<dyn Target>>,
     set: Option<Arc<ManifestSet>>,
     stand_ins: stand_ins::StandIns,
-    /// Why a violation may be due to a stand-in and not to the manifests.
-    pub(in crate::scenario::steps) doubt: Option<String>,
-    /// What a long bound on the loss of writes was judged by, besides a shortened run.
-    pub(in crate::scenario::steps) shortened: Option<&'static str>,
+    /// The set with its stand-ins, before any step changed it.
+    as_read: Option<Arc<ManifestSet>>,
     /// The roles of its containers, found at the first use.
     roles: OnceCell<Arc<Roles>>,
     /// Those of the whole manifests, if the set holds only what Redis needs.
@@ -90,14 +89,13 @@ impl Stage {
             evidence,
             notes: Vec::new(),
             fixtures: Vec::new(),
-            derived: variants::confirm::Derived::default(),
+            assumed: assumed::Assumed::default(),
             places,
             target: None,
             unrecorded: None,
             set: None,
             stand_ins: stand_ins::StandIns::default(),
-            doubt: None,
-            shortened: None,
+            as_read: None,
             roles: OnceCell::new(),
             applications: None,
             stated_use: None,
@@ -227,6 +225,7 @@ impl Stage {
 
     /// Other objects were applied than those of the last `apply`.
     pub(crate) fn also_applied(&mut self, others: &Applied) {
+        self.assumed.extend(others.assumed.iter().cloned());
         if let Some(applied) = &mut self.applied {
             applied.without_program.extend_from_slice(&others.without_program);
             applied.fixtures.extend_from_slice(&others.fixtures);

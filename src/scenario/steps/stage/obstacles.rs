@@ -1,6 +1,7 @@
 //! What stands in the way of any set's Redis, read from its manifests before anything is waited for; each with its place.
 
 use crate::{
+    base::assumption::Topic,
     manifest::{Container, ManifestSet, ObjectKey, Roles, Workload},
     scenario::steps::{
         Failure, Step,
@@ -60,6 +61,7 @@ impl Stage {
         let fixtures = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
         let programs: BTreeSet<_> = fixtures.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
         self.fixtures = programs.into_iter().collect();
+        self.assumed.touch(Topic::Applications);
         self.needs_real_settings(workload)
     }
 }

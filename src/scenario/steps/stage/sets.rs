@@ -10,7 +10,7 @@ use crate::{
         case::Variant,
         steps::{
             Failure, Step,
-            stage::{Stage, stand_ins::StandIns, variants},
+            stage::{Stage, changes, stand_ins::StandIns, variants},
         },
     },
     targets::Capability,
@@ -37,6 +37,7 @@ impl Stage {
         let written = self.mutate(self.case.subject.starts.repaired(set))?;
         let written = self.with_image_volumes(written).await?;
         let set = self.with_stand_ins(&written).await?;
+        self.assumed.extend(changes::stand_ins(&written, &set));
         if name == "." {
             self.summarise_unrelated(&written)?;
         }
@@ -55,6 +56,7 @@ impl Stage {
     pub(crate) async fn adopt_set(&mut self, set: Arc<ManifestSet>) -> Step {
         let written = self.case.subject.supply(set).await.map_err(|error| Failure::from(error.as_ref()))?;
         let set = self.with_stand_ins(&written).await?;
+        self.as_read = Some(Arc::clone(&set));
         self.keep_set(set);
         Ok(())
     }
@@ -64,6 +66,7 @@ impl Stage {
         for (place, remark) in &set.remarks {
             self.case.subject.remark(format!("{place}: {remark}"));
         }
+        self.as_read = Some(Arc::clone(&set));
         self.keep_set(Arc::clone(&set));
         Ok(set)
     }
@@ -103,9 +106,7 @@ impl Stage {
                 let derived = variants::derive(name, set.as_ref(), self.built_ins())?;
                 self.note(format!("the tree has no overlay {name}: the variant was made from its manifests"));
                 self.runs_derived(name);
-                if !set.differences(&derived).is_empty() {
-                    self.derived.added.push(variants::addition(name));
-                }
+                self.assumed.extend(changes::between(&set, &derived.objects));
                 Ok(Arc::new(derived))
             }
         }
@@ -149,6 +150,7 @@ impl Stage {
         let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
         let (completed, other_runtimes) = complete_with_runtimes(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
         self.case.subject.note_other_runtimes(other_runtimes);
+        self.assumed.extend(changes::stand_ins(set, &completed.set));
         Ok(completed)
     }
 

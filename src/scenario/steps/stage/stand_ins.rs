@@ -144,6 +144,7 @@ impl Stage {
         let Some(set) = self.set.as_ref().filter(|_| !self.is_complete && !self.case.is_built_in()) else { return remarks };
         let workloads: Vec<ObjectKey> = set.workloads().map(|workload| workload.object.key()).collect();
         let mut unrelated = set.unrelated(&Roles::of(set), &workloads);
+        unrelated.retain(|key| !set.get(key).is_some_and(Object::is_custom_workload));
         unrelated.retain(|key| {
             let prefix = format!("{key} at ");
             !MONITORING.contains(&key.kind.as_str()) && remarks.extract_if(.., |remark| remark.starts_with(&prefix)).count() > 0

@@ -8,7 +8,7 @@ use crate::{
         case::{FailedStart, StartKey},
         steps::{
             Failure, Step, World,
-            stage::{Stage, live::pods_of},
+            stage::{Stage, assumed, live::pods_of},
         },
     },
     survival::fault::key_of,
@@ -87,7 +87,7 @@ impl Stage {
 
     async fn share_failure(&mut self, failure: &Failure, key: Option<StartKey>) -> Step {
         // A stand-in or this machine may be the cause.
-        if self.case.mutant.is_some() || self.doubt.is_some() || self.limit_hit().await.is_some() {
+        if self.case.mutant.is_some() || assumed::can_explain_failed_start(self) || self.limit_hit().await.is_some() {
             return Ok(());
         }
         let subject = Arc::clone(&self.case.subject);

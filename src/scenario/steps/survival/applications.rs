@@ -1,13 +1,15 @@
 //! Steps about the applications of a Redis: their connections, and what they use it for.
 
 use crate::{
-    manifest::Index,
+    manifest::{Index, ManifestSet, Object, json::every_text, roles::Server},
     rules,
     rules::Facts,
     scenario::steps::{Failure, Step, World, survival::recovered_run, words},
     survival::{Severity, observation::Reach},
 };
 use cucumber::{given, then};
+
+const NOT_TRIED: &str = "may use Redis, and its kind does not run here; test a copy as a Deployment";
 
 /// States the use for this scenario. It decides what later steps find.
 #[given(expr = "Redis is used as a {use}")]
@@ -33,6 +35,10 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
     if let Some(first) = errors.first() {
         return Err(Failure::violated(&first.text).with_findings(errors));
     }
+    let untried = clients_of_other_controllers(world.stage.set()?.as_ref(), &plan.redis.server);
+    for client in &untried {
+        world.not_asked(client.clone(), NOT_TRIED);
+    }
     let attempts = &observation.connections[known..];
     let open =
         attempts.iter().find(|attempt| attempt.result != Reach::External && (attempt.result != Reach::Works || attempt.reason.is_some()));
@@ -41,9 +47,23 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
         (None, Some(open)) => {
             Err(Failure::skipped(format!("{} of {}: {}", open.setting, open.clients[0], open.reason.as_deref().unwrap_or("not tested"))))
         }
-        (None, None) if attempts.iter().all(|attempt| attempt.result == Reach::External) => {
-            Err(Failure::absent("no workload has the address of this Redis"))
-        }
+        (None, None) if attempts.iter().all(|attempt| attempt.result == Reach::External) => Err(match untried.first() {
+            Some(client) => Failure::skipped(format!("{client} {NOT_TRIED}")),
+            None => Failure::absent("no workload has the address of this Redis"),
+        }),
         (None, None) => Ok(()),
     }
+}
+
+/// The custom resources, such as a Rollout, whose pods name a Service of this Redis or take variables from other objects.
+fn clients_of_other_controllers(set: &ManifestSet, redis: &Server) -> Vec<String> {
+    set.objects.iter().filter(|object| object.is_custom_workload() && may_use(object, redis)).map(Object::subject).collect()
+}
+
+fn may_use(workload: &Object, redis: &Server) -> bool {
+    let pod = &workload.json["spec"]["template"]["spec"];
+    let mut texts = Vec::new();
+    every_text(pod, &mut texts);
+    let has_references = ["envFrom", "KeyRef"].iter().any(|field| pod.to_string().contains(field));
+    has_references || texts.iter().flat_map(|text| text.split(['/', ':', '@', ',', '=', ' '])).any(|host| redis.is_behind(host))
 }

@@ -7,7 +7,7 @@ use crate::{
         case::FirstStart,
         steps::{
             Failure, Step, World,
-            stage::{live::pods_of, obstacles::without_redis},
+            stage::{assumed, live::pods_of, obstacles::without_redis},
         },
     },
     survival::{
@@ -54,7 +54,8 @@ pub(super) async fn deploy_needed(world: &mut World) -> Step {
     };
     if let Some(mut lead) = lead {
         // Each of these changes the result after this step.
-        let is_final = world.stage.doubt.is_none() && world.stage.refused.is_empty() && world.stage.limit_hit().await.is_none();
+        let is_final =
+            !assumed::can_explain_failed_start(&world.stage) && world.stage.refused.is_empty() && world.stage.limit_hit().await.is_none();
         *lead = match (&deployed, &world.engine.result) {
             (Err(failure), Some(row)) if failure.is_violation() && is_final => {
                 FirstStart::Failed(Box::new(row.clone()), failure.to_string(), failure.places().to_vec())

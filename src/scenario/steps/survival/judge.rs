@@ -194,8 +194,13 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> S
 /// Discards the result if the run or a container ran into a limit of this machine, and returns that limit.
 pub(crate) async fn discard_if_limited(world: &mut World, outcome: &Outcome) -> Option<Failure> {
     let limit = world.stage.limit_hit().await.or_else(|| lacks_files(outcome))?;
-    world.engine.result = None;
+    discard_event(world);
     Some(limit)
+}
+
+/// Forgets what the scenario's event has measured.
+pub(crate) fn discard_event(world: &mut World) {
+    world.engine.result = None;
 }
 
 /// Adds what the tags show where the images did not run. Manifests without a Redis have no plan.

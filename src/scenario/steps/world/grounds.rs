@@ -1,7 +1,7 @@
 //! What the steps of a scenario say about the grounds of their checks. The runner reads it before the scenario passes.
 
 use super::World;
-use crate::{manifest::ObjectKey, scenario::steps::Step, survival::run::peers, verdicts::Qualifier};
+use crate::{base::assumption::Assumption, manifest::ObjectKey, scenario::steps::Step, survival::run::peers};
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
@@ -49,8 +49,6 @@ impl Premise {
 pub(crate) struct Grounds {
     /// The premises that did not occur.
     pub(crate) unmet: Vec<Premise>,
-    /// The members that were left out.
-    pub(crate) not_asked: Vec<Qualifier>,
     /// A step has deleted the data on purpose.
     pub(in crate::scenario::steps) data_was_deleted: bool,
     /// A block of commands has `FLUSHALL` or `FLUSHDB`, which Redis may have refused.
@@ -102,10 +100,7 @@ impl World {
         if self.recommendations.is_beyond_the_guarantee() {
             return self.stage.note(format!("a recommendation was tested in part: {member} {why}"));
         }
-        let qualifier = Qualifier::NotAsked { reason: format!("{member} {why}"), member };
-        if !self.grounds.not_asked.contains(&qualifier) {
-            self.grounds.not_asked.push(qualifier);
-        }
+        self.stage.assumed.add(Assumption::not_asked(member, why));
     }
 
     /// The other workloads of the deployment that run Redis. There are none if the scenario has chosen one workload.

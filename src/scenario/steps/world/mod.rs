@@ -7,6 +7,7 @@ mod settings;
 mod state;
 
 use crate::{
+    plan::spec::Property,
     report::evidence::Evidence,
     scenario::{
         case::{Case, Places},
@@ -17,7 +18,7 @@ use crate::{
             faults::Timeline,
             own,
             recommendations::Recommendations,
-            stage::Stage,
+            stage::{Stage, assumed},
             survival::Engine,
         },
     },
@@ -91,9 +92,11 @@ impl World {
         self.stage.mutated
     }
 
-    /// The failure of a step, in the light of what stood in for parts of the manifests.
+    /// The failure of a step, in the light of what the run assumed.
     pub(crate) fn explained(&self, failure: Failure) -> Failure {
-        self.stage.blame_exporter(self.unless_derived(failure).unless(self.stage.doubt.clone()))
+        let is_of_start =
+            self.has_only_files() || self.stage.case.scenario.steps.get(self.step).is_some_and(|step| Property::StartsRedis.is_of(step));
+        self.stage.blame_exporter(assumed::hold_failure(&self.stage, failure, is_of_start))
     }
 
     /// Whether an exporter crashes here that another attempt would leave out.

@@ -259,8 +259,9 @@ fn configuration(image: &Image, names: &reference::Names, layers: &[String]) -> 
     config.insert("Entrypoint".into(), json!(image.entrypoint));
     config.insert("Cmd".into(), json!(image.command));
     config.insert("WorkingDir".into(), json!(image.directory));
-    if !image.directories.is_empty() {
-        let volumes: Map<String, Value> = image.directories.keys().map(|path| (path.display().to_string(), json!({}))).collect();
+    let volumes = image.volumes_of_stand_in(&crate::manifest::ImageRef::parse(&names.full));
+    if !volumes.is_empty() {
+        let volumes: Map<String, Value> = volumes.iter().map(|path| (path.display().to_string(), json!({}))).collect();
         config.insert("Volumes".into(), Value::Object(volumes));
     }
     let mut labels = json!({ STANDS_FOR: names.familiar });

@@ -27,6 +27,15 @@ pub(super) const BEFORE_6_2: &str = "/usr/local/share/save-points-before-6.2";
 /// An image with this file has the entry point of Valkey, which appends `VALKEY_EXTRA_FLAGS` to any command.
 pub(super) const OF_VALKEY: &str = "/usr/local/share/entrypoint-of-valkey";
 
+/// Where the real `redis-cli` lies in the stand-in for Valkey 9.
+pub(super) const REAL_CLI: &str = "/usr/local/share/cli-of-valkey";
+
+/// The client of Valkey 9, which has a variable of its own for the password.
+pub(super) fn valkey_cli(arguments: &[OsString]) -> ExitCode {
+    let password = std::env::var_os("VALKEYCLI_AUTH").map(|password| ("REDISCLI_AUTH", password));
+    failed(REAL_CLI.as_ref(), &Command::new(REAL_CLI).arg0("valkey-cli").args(arguments).envs(password).exec())
+}
+
 /// The rule for arguments and user: options and `.conf` files are for `redis-server`, which runs as `redis` where it would be root.
 pub(super) fn entrypoint(mut arguments: Vec<OsString>) -> ExitCode {
     if arguments.first().is_some_and(|first| first.as_bytes().starts_with(b"-") || first.as_bytes().ends_with(b".conf")) {

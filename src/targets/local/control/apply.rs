@@ -10,8 +10,11 @@ use super::{
     users,
 };
 use crate::{
-    base::host::pods::POLLED_LIMITS,
-    manifest::{Object, is_built_in},
+    base::{
+        assumption::{Assumption, Effect, Kind, Topic},
+        host::pods::POLLED_LIMITS,
+    },
+    manifest::{Object, is_built_in, mentions_redis},
     targets::{Applied, Capability, Fixture, TargetError, Unsupported, WithoutProgram, image::Programs, local::runtime},
 };
 use serde_json::Value;
@@ -84,7 +87,10 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
     let Some(spec) = fields::pod_spec(text(&object.json, "/kind")).and_then(|pointer| object.json.pointer(pointer)) else { return Ok(()) };
     let programs = &cluster.options.programs;
     let runs = |container: &Value| programs.image(text(container, "/image")).is_ok();
-    fields::refuse(object, &runs)?;
+    let records = fields::classify(object, &runs)?;
+    if list(spec, "/containers").iter().any(|container| mentions_redis(text(container, "/image"))) {
+        applied.assumed.extend(records);
+    }
     if let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) {
         let reason = format!("{} asks for {pods} pods and the limit is {MAX_PODS}", object.key());
         return Err(fields::unsupported("replicas", &reason, &object.place_of("/spec/replicas")));
@@ -134,6 +140,7 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
     let mut containers = list(spec, "/initContainers").iter().chain(list(spec, "/containers"));
     if facts.memory_limit.is_err() && containers.any(|container| json::has(container, "/resources/limits/memory") && runs(container)) {
         applied.remarks.push(POLLED_LIMITS.to_owned());
+        applied.assumed.push(Assumption::new(Kind::Ignored, Effect::None, "memory limit", POLLED_LIMITS).about(Topic::Capacity));
     }
     Ok(())
 }

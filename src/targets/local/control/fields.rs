@@ -1,8 +1,9 @@
-//! The table of a pod's fields: which are carried out, which cannot matter here, and which are refused by name.
+//! The table of a pod's fields: which are enforced, which cannot matter here, which give a record, and which are refused by name.
 //!
 //! A field that is not in the table is refused: nothing is ignored by accident.
 
 use crate::{
+    base::assumption::{Assumption, Effect, Kind, Topic},
     manifest::{Object, Place},
     targets::{Capability, Unsupported},
 };
@@ -15,11 +16,13 @@ enum Field {
     Done,
     /// Cannot change what a Redis keeps or whom it answers on one machine.
     Harmless,
+    /// Not enforced, with a record of what that can affect.
+    Recorded(Effect, Topic),
     /// Not carried out, unless it says what is so anyway (`false`, empty).
     Refused(&'static str),
 }
 
-use Field::{Done, Harmless, Refused};
+use Field::{Done, Harmless, Recorded, Refused};
 
 const NO_TLS: &str = "probes over TLS are not made here";
 const HOST: &str = "a pod here never shares the machine's own namespaces";
@@ -39,6 +42,7 @@ const POD: &[(&str, Field)] = &[
     ("topologySpreadConstraints", Done),
     ("hostname", Done),
     ("subdomain", Done),
+    ("hostnameOverride", Refused("the host name is that of the pod here")),
     ("setHostnameAsFQDN", Refused("the kernel's host name is the short one here")),
     ("hostAliases", Done),
     ("serviceAccountName", Done),
@@ -58,6 +62,7 @@ const POD: &[(&str, Field)] = &[
     ("runtimeClassName", Refused("there is one runtime here")),
     ("overhead", Harmless),
     ("resources", Harmless),
+    ("resources.limits.memory", Recorded(Effect::Decides, Topic::Capacity)),
     ("resourceClaims", Refused("devices are not allocated here")),
     ("os", Harmless),
     ("hostNetwork", Refused(HOST)),
@@ -73,8 +78,11 @@ const POD: &[(&str, Field)] = &[
     ("securityContext.supplementalGroups", Done),
     ("securityContext.supplementalGroupsPolicy", Harmless),
     ("securityContext.seccompProfile", Harmless),
+    ("securityContext.seccompProfile.localhostProfile", Recorded(Effect::Helps, Topic::Any)),
     ("securityContext.appArmorProfile", Harmless),
+    ("securityContext.appArmorProfile.localhostProfile", Recorded(Effect::Helps, Topic::Any)),
     ("securityContext.seLinuxOptions", Harmless),
+    ("securityContext.windowsOptions", Harmless),
     ("securityContext.seLinuxChangePolicy", Harmless),
     ("securityContext.sysctls", Refused("kernel parameters of a pod are not set here")),
 ];
@@ -94,6 +102,8 @@ const CONTAINER: &[(&str, Field)] = &[
     ("ports[].hostPort", Refused("no port is opened on a node here")),
     ("ports[].hostIP", Harmless),
     ("resources", Done),
+    ("resources.limits.cpu", Recorded(Effect::None, Topic::Capacity)),
+    ("resources.limits.ephemeral-storage", Recorded(Effect::Helps, Topic::Capacity)),
     ("resources.claims", Refused("devices are not allocated here")),
     ("resizePolicy", Harmless),
     ("restartPolicy", Done),
@@ -108,6 +118,8 @@ const CONTAINER: &[(&str, Field)] = &[
     ("lifecycle.postStart.sleep", Done),
     ("lifecycle.postStart.httpGet", Refused("hooks over HTTP are not called here")),
     ("lifecycle.preStop.httpGet", Refused("hooks over HTTP are not called here")),
+    ("lifecycle.postStart.tcpSocket", Refused("Kubernetes does not call hooks over TCP")),
+    ("lifecycle.preStop.tcpSocket", Refused("Kubernetes does not call hooks over TCP")),
     ("lifecycle.stopSignal", Refused("containers are stopped by SIGTERM here")),
     ("livenessProbe", Done),
     ("livenessProbe.grpc", Refused("probes over gRPC are not made here")),
@@ -127,8 +139,11 @@ const CONTAINER: &[(&str, Field)] = &[
     ("securityContext.privileged", Refused("no container here has rights over the machine")),
     ("securityContext.procMount", Harmless),
     ("securityContext.seccompProfile", Harmless),
+    ("securityContext.seccompProfile.localhostProfile", Recorded(Effect::Helps, Topic::Any)),
     ("securityContext.appArmorProfile", Harmless),
+    ("securityContext.appArmorProfile.localhostProfile", Recorded(Effect::Helps, Topic::Any)),
     ("securityContext.seLinuxOptions", Harmless),
+    ("securityContext.windowsOptions", Harmless),
     ("terminationMessagePath", Harmless),
     ("terminationMessagePolicy", Harmless),
     ("stdin", Harmless),
@@ -136,7 +151,7 @@ const CONTAINER: &[(&str, Field)] = &[
     ("tty", Harmless),
 ];
 
-/// Fields of a volume.
+/// Fields of a volume. Every other kind of volume is refused.
 const VOLUME: &[(&str, Field)] = &[
     ("name", Done),
     ("configMap", Done),
@@ -163,24 +178,32 @@ pub(super) fn pod_spec(kind: &str) -> Option<&'static str> {
     }
 }
 
-/// The first field of the object's pod that is not carried out here, with its place.
+/// The records of the object's pod. The error is its first refused field.
 ///
 /// Containers for which `runs` says no are never started: their fields do not matter.
-pub(super) fn refuse(object: &Object, runs: &dyn Fn(&Value) -> bool) -> Result<(), Unsupported> {
-    let kind = object.json["kind"].as_str().unwrap_or_default();
-    let Some((pointer, spec)) = pod_spec(kind).and_then(|pointer| Some((pointer, object.json.pointer(pointer)?))) else { return Ok(()) };
-    let found = first(spec, POD, pointer).or_else(|| {
-        ["initContainers", "containers", "volumes"].into_iter().find_map(|list| {
-            let table = if list == "volumes" { VOLUME } else { CONTAINER };
-            let entries = spec[list].as_array().into_iter().flatten().enumerate();
-            let mut entries = entries.filter(|(_, entry)| list == "volumes" || runs(entry));
-            entries.find_map(|(index, entry)| first(entry, table, &format!("{pointer}/{list}/{index}")))
-        })
-    });
-    match found {
-        Some((pointer, reason)) => Err(unsupported(&pointer, reason, &object.place_of(&pointer))),
-        None => Ok(()),
+pub(super) fn classify(object: &Object, runs: &dyn Fn(&Value) -> bool) -> Result<Vec<Assumption>, Unsupported> {
+    let mut records = Vec::new();
+    let Some((pointer, spec)) = pod_spec(object.kind()).and_then(|pointer| Some((pointer, object.at(pointer)?))) else {
+        return Ok(records);
+    };
+    let mut found = Vec::new();
+    walk(spec, "", pointer, POD, &mut found);
+    for (list, table) in [("initContainers", CONTAINER), ("containers", CONTAINER), ("volumes", VOLUME)] {
+        for (at, entry) in object.items_at(&format!("{pointer}/{list}")).filter(|(_, entry)| list == "volumes" || runs(entry)) {
+            walk(entry, "", &at, table, &mut found);
+        }
     }
+    for Found { path, pointer, class } in found {
+        match class {
+            Done | Harmless => {}
+            Refused(reason) => return Err(unsupported(&pointer, reason, &object.place_of(&pointer))),
+            Recorded(effect, topic) => {
+                let text = format!("`{path}` ({}) is not enforced here; `--target kind` enforces it", object.place_of(&pointer));
+                records.push(Assumption::new(Kind::Ignored, effect, format!("`{path}`"), text).about(topic));
+            }
+        }
+    }
+    Ok(records)
 }
 
 /// The refusal of a field or kind at its place.
@@ -189,32 +212,37 @@ pub(super) fn unsupported(what: &str, reason: impl Into<String>, place: &Place) 
     Unsupported { capability: Capability::Field(format!("{what} at {place}")), reason: reason.into() }
 }
 
-fn first(value: &Value, table: &[(&str, Field)], pointer: &str) -> Option<(String, &'static str)> {
-    fn walk(value: &Value, path: &str, pointer: &str, table: &[(&str, Field)]) -> Option<(String, &'static str)> {
-        if says_nothing(value) {
-            return None;
-        }
-        let deeper = table
-            .iter()
-            .any(|(name, _)| name.len() > path.len() && name.starts_with(path) && matches!(name.as_bytes()[path.len()], b'.' | b'['));
-        match value {
-            Value::Object(fields) if deeper || path.is_empty() => fields.iter().find_map(|(name, value)| {
+/// A field that a pod sets.
+struct Found {
+    /// As the tables write it.
+    path: String,
+    pointer: String,
+    class: Field,
+}
+
+fn has_lines_below(path: &str, table: &[(&str, Field)]) -> bool {
+    path.is_empty() || table.iter().any(|(name, _)| name.strip_prefix(path).is_some_and(|rest| rest.starts_with(['.', '['])))
+}
+
+fn walk(value: &Value, path: &str, pointer: &str, table: &[(&str, Field)], found: &mut Vec<Found>) {
+    match value {
+        _ if says_nothing(value) || path.ends_with(".scheme") && value == "HTTP" => {}
+        Value::Object(fields) if has_lines_below(path, table) => {
+            for (name, value) in fields {
                 let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-                walk(value, &path, &format!("{pointer}/{}", name.replace('~', "~0").replace('/', "~1")), table)
-            }),
-            Value::Array(entries) if deeper => entries
-                .iter()
-                .enumerate()
-                .find_map(|(index, value)| walk(value, &format!("{path}[]"), &format!("{pointer}/{index}"), table)),
-            _ => match lookup(path, table) {
-                Some(Done | Harmless) => None,
-                Some(Refused(_)) if path.ends_with(".scheme") && value == "HTTP" => None,
-                Some(Refused(reason)) => Some((pointer.to_owned(), reason)),
-                None => Some((pointer.to_owned(), "this field is not known to be supported here")),
-            },
+                walk(value, &path, &crate::manifest::pointer::join(pointer, name), table, found);
+            }
+        }
+        Value::Array(entries) if has_lines_below(path, table) => {
+            for (index, value) in entries.iter().enumerate() {
+                walk(value, &format!("{path}[]"), &format!("{pointer}/{index}"), table, found);
+            }
+        }
+        _ => {
+            let class = lookup(path, table).unwrap_or(Refused("this field is not known to be supported here"));
+            found.push(Found { path: path.to_owned(), pointer: pointer.to_owned(), class });
         }
     }
-    walk(value, "", pointer, table)
 }
 
 /// The longest line that the path is at or beneath.
@@ -235,8 +263,55 @@ fn says_nothing(value: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use k8s_openapi::api::core::v1;
     use rstest::rstest;
+    use serde::de::{self, value::Error};
     use serde_json::json;
+
+    /// Fails with the names of the fields that a type asks for.
+    struct FieldNames;
+
+    impl<'de> de::Deserializer<'de> for FieldNames {
+        type Error = Error;
+
+        fn deserialize_any<V: de::Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
+            Err(de::Error::custom("no struct"))
+        }
+
+        fn deserialize_struct<V: de::Visitor<'de>>(
+            self,
+            _: &'static str,
+            fields: &'static [&'static str],
+            _: V,
+        ) -> Result<V::Value, Error> {
+            Err(de::Error::custom(fields.join(" ")))
+        }
+
+        serde::forward_to_deserialize_any! {
+            bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct newtype_struct seq tuple
+            tuple_struct map enum identifier ignored_any
+        }
+    }
+
+    fn without_class<T: de::DeserializeOwned>(prefix: &str, table: &[(&str, Field)]) -> Vec<String> {
+        let names = T::deserialize(FieldNames).map(drop).expect_err("the names").to_string();
+        let paths = names.split(' ').map(|name| format!("{prefix}{name}"));
+        paths.filter(|path| lookup(path, table).is_none() && !has_lines_below(path, table)).collect()
+    }
+
+    #[test]
+    fn each_field_of_a_pod_has_a_class() {
+        let missing = [
+            without_class::<v1::PodSpec>("", POD),
+            without_class::<v1::PodSecurityContext>("securityContext.", POD),
+            without_class::<v1::Container>("", CONTAINER),
+            without_class::<v1::SecurityContext>("securityContext.", CONTAINER),
+            without_class::<v1::Lifecycle>("lifecycle.", CONTAINER),
+            without_class::<v1::LifecycleHandler>("lifecycle.postStart.", CONTAINER),
+            without_class::<v1::LifecycleHandler>("lifecycle.preStop.", CONTAINER),
+        ];
+        assert_eq!(missing.concat(), [""; 0]);
+    }
 
     fn pod(spec: &Value) -> Object {
         Object::made(json!({ "kind": "Pod", "spec": spec }), Place::default())
@@ -255,9 +330,9 @@ mod tests {
     #[case(json!({ "volumes": [{ "name": "a", "nfs": { "server": "x", "path": "/" } }] }), Some("spec.volumes.0.nfs"))]
     #[case(json!({ "volumes": [{ "name": "a", "secret": { "secretName": "x", "items": [{ "key": "k", "path": "p" }] } }] }), None)]
     fn a_field_that_is_not_carried_out_is_named(#[case] spec: Value, #[case] named: Option<&str>) {
-        let refused = refuse(&pod(&spec), &|container| container["name"] != "without");
+        let refused = classify(&pod(&spec), &|container| container["name"] != "without");
         match named {
-            None => refused.expect("carried out"),
+            None => assert_eq!(refused.expect("enforced"), []),
             Some(field) => assert!(refused.expect_err("refused").to_string().contains(field)),
         }
     }
@@ -267,6 +342,6 @@ mod tests {
         let mut object = pod(&json!({ "containers": [{ "name": "a", "securityContext": { "privileged": true } }] }));
         let line = Place { line: 7, ..Place::default() };
         object.places.insert("/spec/containers/0/securityContext".to_owned(), line);
-        assert!(refuse(&object, &|_| true).expect_err("refused").to_string().contains("privileged at :7"));
+        assert!(classify(&object, &|_| true).expect_err("refused").to_string().contains("privileged at :7"));
     }
 }

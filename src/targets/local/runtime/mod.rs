@@ -80,7 +80,7 @@ pub struct Root {
     /// An unpacked image, on which all else lies; nothing is written to it. Without one, programs and libraries are this machine's.
     #[serde(skip)]
     pub lower: Option<PathBuf>,
-    /// Directories of that image that stay writable where the root is not.
+    /// Directories that stay writable where the root is not.
     pub volumes: Vec<PathBuf>,
 }
 

@@ -176,6 +176,9 @@ fn make_target(target: &Path, source: &Path) -> io::Result<()> {
     if fs::metadata(source).map_err(doing(format!("opening the volume {}", source.display())))?.is_dir() {
         return fs::create_dir_all(target).map_err(doing(format!("making the mount point {}", target.display())));
     }
+    if target.is_file() {
+        return Ok(());
+    }
     if let Some(parent) = target.parent() {
         fs::create_dir_all(parent).map_err(doing(format!("making {}", parent.display())))?;
     }

@@ -80,10 +80,6 @@ pub(super) fn build(mut spec: ContainerSpec, directory: &Path, many_users: bool,
         if many_users {
             own(&to, *uid, *gid)?;
         }
-        if spec.root.read_only {
-            // The image declares it as a volume: a mount of its own, which a read-only root leaves alone.
-            binds.push(Mount { source: to, target: below_root(path), read_only: false });
-        }
     }
     for (path, (content, mode, uid, gid)) in &spec.root.files {
         let to = tree.place(path)?;

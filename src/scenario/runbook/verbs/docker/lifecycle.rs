@@ -4,9 +4,13 @@ use super::{
     super::{Call, Halt, flags::Args},
     containers::{self, Container, Naming},
     copy::mount_of,
+    own_files,
 };
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::Assumption,
+        wait::{Look, Until},
+    },
     manifest::Roles,
     survival::fault::{FaultError, grace_period, key_of, terminate_container},
     targets::{ContainerRef, TargetError, status::ContainerStatus},
@@ -21,7 +25,7 @@ const TO_LISTEN: Duration = Duration::from_secs(5);
 
 pub(super) async fn stop(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
     let containers = containers::chosen(call, naming, args).await?;
-    call.lifecycle.stopped = references(&containers);
+    record_stop(call, &containers, args).await?;
     try_join_all(containers.iter().map(|container| stop_one(call, container, args))).await.map(drop)
 }
 
@@ -34,9 +38,24 @@ pub(super) async fn start(call: &mut Call, naming: Naming, args: &Args) -> Resul
 
 pub(super) async fn restart(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
     let containers = containers::chosen(call, naming, args).await?;
-    call.lifecycle.stopped = references(&containers);
+    record_stop(call, &containers, args).await?;
     call.lifecycle.started = references(&containers);
     try_join_all(containers.iter().map(|container| restart_one(call, container, args))).await.map(drop)
+}
+
+/// Records which containers stop, and how that differs from Docker.
+async fn record_stop(call: &mut Call, containers: &[Container], args: &Args) -> Result<(), Halt> {
+    call.lifecycle.stopped = references(containers);
+    for container in containers.iter().filter(|container| container.status().is_running()) {
+        let lost = own_files::lost_at_stop(call, container).await?;
+        call.applied.assumed.extend(lost);
+    }
+    // Without a name, Compose means every service.
+    for service in call.scope.not_started.iter().filter(|_| args.words.is_empty()).filter_map(|key| call.scope.set.get(key)) {
+        let why = "was not stopped or restarted with the others; add it to `start` in the config file, or name the services";
+        call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
+    }
+    Ok(())
 }
 
 fn references(containers: &[Container]) -> Vec<ContainerRef> {
@@ -79,9 +98,6 @@ async fn restart_one(call: &Call, container: &Container, args: &Args) -> Result<
 }
 
 async fn terminate(call: &Call, container: &Container, args: &Args) -> Result<(), Halt> {
-    if container.service.has_other_stop_signal() {
-        return Err(Halt::Refused(format!("{} has a `stop_signal`, which is not supported; test a copy without it", container.name)));
-    }
     let grace = match args.number("timeout")?.or(args.number("time")?) {
         // Below zero, Docker waits without a limit.
         Some(seconds) => Duration::from_secs(u32::try_from(seconds).unwrap_or(u32::MAX).into()),

@@ -48,20 +48,6 @@ const NEED_CONFIRMATION: &[(&str, &str, Change)] = &[
 
 const APPENDFSYNC_ALWAYS: &[(&str, &str)] = &[("appendonly", "yes"), ("appendfsync", "always")];
 
-/// What a variant adds to the manifests, for the line of its guarantee.
-pub(in crate::scenario::steps) fn addition(name: &str) -> &'static str {
-    match name {
-        "emptydir" => "emptyDir",
-        "fast-ssd" | "local-path" => "storage class",
-        "persistence" => "claim",
-        "password" => "password",
-        "restricted" => "policy",
-        "tls" => "TLS",
-        "five" | "single" => "replica count",
-        _ => "settings",
-    }
-}
-
 /// Passes settings to Redis as its last options, which override its configuration file.
 pub(in crate::scenario::steps) fn configure(set: &mut ManifestSet, settings: &[(&str, &str)]) -> Step {
     let id = Redis::in_set(set, None)?.role.server.id;

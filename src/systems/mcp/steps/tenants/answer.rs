@@ -116,6 +116,9 @@ pub(super) fn warns(answer: &Value, usual: &Value) -> bool {
 pub(super) fn is_outage_warning(line: &str) -> bool {
     let line = line.to_lowercase();
     let has = |parts: &[&str]| parts.iter().any(|part| line.contains(part));
+    // The name of a server, such as mcp-postgres, may begin each of its lines.
+    let is_of_backend =
+        has(&["5432", ":9000", "pool", "psycopg", "asyncpg", "to postgres", "to minio"]) && !has(&["redis", "6379", "persist"]);
     has(&["redis", "6379", "connect", "persist", "sav", "stor", "memory"])
         && has(&[
             "warn",
@@ -135,6 +138,7 @@ pub(super) fn is_outage_warning(line: &str) -> bool {
             "timed out",
         ])
         && !has(&["deprecat"])
+        && !is_of_backend
 }
 
 /// The first argument that the stored JSON lacks. Fields may be renamed, nested or joined to a URL. The key holds the tenant's id.
@@ -167,6 +171,7 @@ mod tests {
     #[rstest]
     #[case("Warning: Redis not available for tenant persistence", true)]
     #[case("ECONNREFUSED 10.0.0.1:6379", true)]
+    #[case("WARNING psycopg.pool: error connecting in 'pool-1': connection refused", false)]
     #[case("INFO saving tenant to Redis", false)]
     #[case("redis/client.py: DeprecationWarning", false)]
     fn only_a_line_about_the_outage_is_a_warning(#[case] line: &str, #[case] expected: bool) {

@@ -7,7 +7,7 @@ use super::{
     },
     Context,
 };
-use crate::manifest::selector;
+use crate::manifest::{compose, selector};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -54,6 +54,12 @@ fn protocol(port: &Value) -> &str {
     port["protocol"].as_str().unwrap_or("TCP")
 }
 
+/// Docker resolves the name of a container while it runs, whether it is healthy or not.
+fn is_serving(pod: &Value) -> bool {
+    let is_of_compose = pod["metadata"]["labels"].get(compose::SERVICE).is_some();
+    pods::is_ready(pod) || is_of_compose && json::has(pod, "/status/containerStatuses/0/state/running")
+}
+
 fn slices(context: &Context<'_>, service: &Value, pods: &[Arc<Value>]) {
     let mut groups: BTreeMap<String, (Vec<Value>, Vec<Value>)> = BTreeMap::new();
     let publish = service["spec"]["publishNotReadyAddresses"] == true;
@@ -62,7 +68,7 @@ fn slices(context: &Context<'_>, service: &Value, pods: &[Arc<Value>]) {
         if ports.is_empty() && !list(service, "/spec/ports").is_empty() {
             continue;
         }
-        let (serving, terminating) = (pods::is_ready(pod), pods::is_terminating(pod));
+        let (serving, terminating) = (is_serving(pod), pods::is_terminating(pod));
         let ready = publish || (serving && !terminating);
         let endpoint = json!({
             "addresses": [pod["status"]["podIP"]], "conditions": { "ready": ready, "serving": serving, "terminating": terminating }
@@ -99,7 +105,7 @@ fn endpoints(context: &Context<'_>, service: &Value, pods: &[Arc<Value>]) {
     for pod in pods.iter().filter(|pod| publish || !pods::is_terminating(pod)) {
         let ports = ports(service, pod);
         let subset = subsets.entry(Value::from(ports.clone()).to_string()).or_insert_with(|| json!({ "ports": ports }));
-        let list = if publish || pods::is_ready(pod) { "addresses" } else { "notReadyAddresses" };
+        let list = if publish || is_serving(pod) { "addresses" } else { "notReadyAddresses" };
         let address = located(json!({ "ip": pod["status"]["podIP"] }), service, pod);
         json::list_mut(&mut subset[list]).push(address);
     }

@@ -1,5 +1,6 @@
 //! The kubelets of all nodes: a worker for each pod that is bound to a node with power.
 
+mod alpine;
 mod backoff;
 mod container;
 mod early;

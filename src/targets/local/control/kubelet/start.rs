@@ -7,13 +7,13 @@ use super::{
         json::{key_of, list, strings, text},
         store::Store,
     },
+    alpine,
     environment::{self, Environment},
     security::{self, OfImage},
     volumes::{self, Volume},
 };
 use crate::{
-    base::products,
-    manifest::{Quantity, expand_within, guard::Guard},
+    manifest::{ImageRef, Quantity, expand_within, guard::Guard},
     targets::image::Image,
 };
 use serde_json::Value;
@@ -57,20 +57,18 @@ pub(super) fn specification(
         list.map(|word| expand_within(&guard, word, &|name| given.get(name)).map_err(|refused| format!("`{field}` {refused}"))).collect()
     };
     let (command, arguments) = (words("command")?, words("args")?);
-    let mut command = match (command.is_empty(), arguments.is_empty()) {
+    let command = match (command.is_empty(), arguments.is_empty()) {
         (true, true) => [image.entrypoint.clone(), image.command.clone()].concat(),
         (true, false) => [image.entrypoint.clone(), arguments].concat(),
         (false, _) => [command, arguments].concat(),
     };
-    if unpacked.is_none() && container["image"].as_str().is_some_and(|image| image.contains("alpine")) {
-        exec_as_busybox_does(&mut command);
-    }
     if command.is_empty() {
         return Err("no command specified".into());
     }
     let mounts = volumes::mounts(container, volumes, &|name| given.get(name))?;
     let context = &container["securityContext"];
-    let volumes = unpacked.map(|unpacked| unpacked.config().volumes.clone()).unwrap_or_default();
+    let reference = ImageRef::parse(text(container, "/image"));
+    let volumes = unpacked.map_or_else(|| image.volumes_of_stand_in(&reference), |unpacked| unpacked.config().volumes.clone());
     let mut root = Root {
         lower: unpacked.map(|unpacked| unpacked.tree().to_owned()),
         volumes: volumes.into_iter().filter(|volume| !mounts.iter().any(|mount| mount.target == *volume)).collect(),
@@ -102,7 +100,7 @@ pub(super) fn specification(
     let mut environment = Environment::default();
     let own = std::iter::once(("HOSTNAME".to_owned(), hostname.clone()));
     own.chain(image.environment.iter().cloned()).chain(given.into_pairs()).for_each(|(name, value)| environment.set(name, value));
-    Ok(ContainerSpec {
+    let mut spec = ContainerSpec {
         name: format!("{}-{}", text(pod, "/metadata/name"), text(container, "/name")),
         command,
         environment: environment.into_pairs(),
@@ -114,7 +112,11 @@ pub(super) fn specification(
         mounts,
         memory,
         log,
-    })
+    };
+    if unpacked.is_none() && reference.is_alpine() && reference.family().is_some() {
+        alpine::adapt(&mut spec, store, pod);
+    }
+    Ok(spec)
 }
 
 /// The pod's host name.
@@ -174,17 +176,6 @@ fn resolver(pod: &Value) -> String {
     let line = |word: &str, values: &[String]| if values.is_empty() { String::new() } else { format!("{word} {}\n", values.join(" ")) };
     let servers: String = servers.iter().map(|server| format!("nameserver {server}\n")).collect();
     format!("{}{servers}{}", line("search", &search), line("options", &options))
-}
-
-/// Alpine's shell becomes the server that is the only command of `sh -c`, which then gets SIGTERM. Debian's shell stays in between.
-fn exec_as_busybox_does(command: &mut [String]) {
-    let [.., shell, flags, script] = command else { return };
-    let line = script.trim().replace("\\\n", " ");
-    let is_one_server = line.split_whitespace().next().is_some_and(|program| products::is_redis_with(program, "-server"))
-        && !line.contains([';', '&', '|', '\n']);
-    if shell.rsplit('/').next() == Some("sh") && flags.starts_with('-') && flags.ends_with('c') && is_one_server {
-        *script = format!("exec {}", script.trim_start());
-    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,131 @@
+//! Records of how a run differs from production, and the one function that holds a verdict against them.
+
+use serde::{Deserialize, Serialize};
+
+/// One difference between a run and production. The code that causes it makes the record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assumption {
+    pub(crate) kind: Kind,
+    /// What differs, in a few words: `password`.
+    pub(crate) subject: String,
+    /// A sentence without a full stop. It has the remedy if the record can take a verdict away.
+    pub(crate) text: String,
+    pub(crate) effect: Effect,
+    pub(crate) topic: Topic,
+}
+
+/// The cause of a difference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Kind {
+    /// Programs of this machine ran in place of an image.
+    StandIn,
+    /// A program of `images:` did.
+    OwnProgram,
+    /// An object that no file holds was made, or one was changed to fit the cluster.
+    Invented,
+    /// A field or a limit is not enforced.
+    Ignored,
+    Added,
+    Removed,
+    /// A derived variant has not yet shown that it works.
+    UnconfirmedVariant,
+    WithoutContainer,
+    RepairedCopy,
+    Shortened,
+    MoreNodes,
+    NotAsked,
+    /// A restart lost files that Docker keeps.
+    LostFiles,
+    Repeated,
+}
+
+/// What a difference can do to a verdict about its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Effect {
+    None,
+    /// A pass may rest on it, and says so.
+    Helps,
+    /// A pass covers only a part of the guarantee.
+    Narrows,
+    /// It can explain a failure.
+    Hinders,
+    /// Neither a pass nor a failure counts.
+    Decides,
+}
+
+/// What a verdict depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Topic {
+    /// Every verdict has this topic.
+    Any,
+    /// Whether Redis starts.
+    Start,
+    /// What happens when Redis is asked to stop.
+    Stop,
+    /// Whether it saves then.
+    LastSave,
+    /// Full memory, a full disk or a full data set.
+    Capacity,
+    /// The parameters of the kernel, and the limits of a process.
+    Kernel,
+    Applications,
+}
+
+impl Assumption {
+    pub(crate) fn new(kind: Kind, effect: Effect, subject: impl Into<String>, text: impl Into<String>) -> Self {
+        Self { kind, subject: subject.into(), text: text.into(), effect, topic: Topic::Any }
+    }
+
+    /// Limits its effect to verdicts about this topic.
+    pub(crate) fn about(self, topic: Topic) -> Self {
+        Self { topic, ..self }
+    }
+
+    /// A member that a step left out. `why` completes a sentence that begins with it.
+    pub(crate) fn not_asked(member: String, why: &str) -> Self {
+        let text = format!("{member} {why}");
+        Self::new(Kind::NotAsked, Effect::Narrows, member, text)
+    }
+}
+
+/// A verdict before it is held against the records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Claim {
+    Pass,
+    Failure,
+}
+
+/// Gives the records that the verdict must name. The error is a record by which it is not tested.
+pub(crate) fn hold<'r>(claim: Claim, topics: &[Topic], records: &'r [Assumption]) -> Result<Vec<&'r Assumption>, &'r Assumption> {
+    let mut named = Vec::new();
+    for record in records.iter().filter(|record| record.topic == Topic::Any || topics.contains(&record.topic)) {
+        match (claim, record.effect) {
+            (_, Effect::Decides) | (Claim::Failure, Effect::Hinders) => return Err(record),
+            (Claim::Pass, Effect::Helps | Effect::Narrows) => named.push(record),
+            (_, Effect::None) | (Claim::Pass, Effect::Hinders) | (Claim::Failure, Effect::Helps | Effect::Narrows) => {}
+        }
+    }
+    Ok(named)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case(Effect::None, Some(0), Some(0))]
+    #[case(Effect::Helps, Some(1), Some(0))]
+    #[case(Effect::Narrows, Some(1), Some(0))]
+    #[case(Effect::Hinders, Some(0), None)]
+    #[case(Effect::Decides, None, None)]
+    fn a_record_affects_only_its_topic(#[case] effect: Effect, #[case] of_pass: Option<usize>, #[case] of_failure: Option<usize>) {
+        let records = [Assumption::new(Kind::Ignored, effect, "a", "b").about(Topic::Stop)];
+        for (claim, expected) in [(Claim::Pass, of_pass), (Claim::Failure, of_failure)] {
+            assert_eq!(hold(claim, &[Topic::Stop], &records).ok().map(|named| named.len()), expected);
+            assert_eq!(hold(claim, &[Topic::Start], &records), Ok(Vec::new()));
+        }
+    }
+}

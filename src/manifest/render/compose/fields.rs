@@ -1,0 +1,238 @@
+//! The class of each field of a service: enforced, without effect on a verdict, or ignored with a record.
+
+use super::{Project, annotate, canonical::scalar, command::Command, network::network_keys, service::user_id};
+use crate::{
+    base::assumption::{Assumption, Effect, Kind, Topic},
+    manifest::{
+        Object, Place,
+        object::json::{list, map, text},
+    },
+};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+/// Where one of these cannot be enforced, Redis has an obstacle or a record.
+const ENFORCED: &str = "build cap_add cap_drop command configs container_name depends_on deploy entrypoint env_file environment expose extends \
+    extra_hosts group_add healthcheck hostname image links mem_limit network_mode networks ports read_only restart scale secrets \
+    stop_grace_period tmpfs user volumes volumes_from working_dir";
+
+/// These change nothing of what a Redis keeps or whom it answers.
+const WITHOUT_EFFECT: &str = "annotations attach cgroup cpu_count cpu_percent cpu_period cpu_rt_period cpu_rt_runtime cpu_shares \
+    credential_spec develop device_cgroup_rules gpus init ipc isolation label_file labels logging mac_address mem_reservation models \
+    oom_score_adj platform profiles pull_policy pull_refresh_after stdin_open tty";
+
+/// The prefix of the annotations of ignored fields. Each has a digest of its value, so that `gate` sees a change.
+const IGNORED: &str = "ignored.redis-conformance.io/";
+/// Redis has fewer threads and child processes than this.
+const ENOUGH_PROCESSES: i64 = 32;
+/// With fewer open files Redis may not start.
+const ENOUGH_FILES: i64 = 128;
+
+/// A field that the run ignores.
+struct Ignored {
+    /// Its path with dots. A word after a hyphen tells two rows for one field apart.
+    key: &'static str,
+    effect: Effect,
+    topic: Topic,
+    /// Whether this value needs a record.
+    matters: fn(&Value) -> bool,
+}
+
+const fn always(key: &'static str, effect: Effect, topic: Topic) -> Ignored {
+    Ignored { key, effect, topic, matters: |_| true }
+}
+
+/// The rest of the project decides whether it matters.
+const fn in_context(key: &'static str, effect: Effect, topic: Topic) -> Ignored {
+    Ignored { key, effect, topic, matters: |_| false }
+}
+
+const RECORDED: &[Ignored] = &[
+    always("blkio_config", Effect::Helps, Topic::Capacity),
+    always("cgroup_parent", Effect::Helps, Topic::Capacity),
+    always("cpu_quota", Effect::Helps, Topic::Capacity),
+    always("cpus", Effect::Helps, Topic::Capacity),
+    always("cpuset", Effect::Helps, Topic::Capacity),
+    in_context("depends_on-files", Effect::Decides, Topic::Any),
+    in_context("depends_on-owner", Effect::Hinders, Topic::Start),
+    in_context("depends_on-success", Effect::Helps, Topic::Start),
+    always("deploy.resources.limits.cpus", Effect::Helps, Topic::Capacity),
+    Ignored { matters: is_few_processes, ..always("deploy.resources.limits.pids", Effect::Decides, Topic::Any) },
+    always("devices", Effect::Hinders, Topic::Start),
+    always("dns", Effect::None, Topic::Any),
+    always("dns_opt", Effect::None, Topic::Any),
+    always("dns_search", Effect::None, Topic::Any),
+    always("domainname", Effect::None, Topic::Any),
+    always("external_links", Effect::Hinders, Topic::Start),
+    always("mem_swappiness", Effect::Hinders, Topic::Capacity),
+    always("memswap_limit", Effect::Hinders, Topic::Capacity),
+    in_context("networks", Effect::Decides, Topic::Any),
+    always("oom_kill_disable", Effect::Decides, Topic::Capacity),
+    always("pid", Effect::Decides, Topic::Kernel),
+    Ignored { matters: is_few_processes, ..always("pids_limit", Effect::Decides, Topic::Any) },
+    always("post_start", Effect::Decides, Topic::Any),
+    always("pre_start", Effect::Decides, Topic::Any),
+    always("pre_stop", Effect::Decides, Topic::Stop),
+    always("privileged", Effect::Decides, Topic::Kernel),
+    in_context("privileged-script", Effect::Hinders, Topic::Start),
+    always("provider", Effect::Decides, Topic::Any),
+    in_context("read_only", Effect::Helps, Topic::Any),
+    Ignored { matters: |name| name != "runc", ..always("runtime", Effect::Helps, Topic::Any) },
+    Ignored { matters: has_own_profile, ..always("security_opt", Effect::Helps, Topic::Any) },
+    always("shm_size", Effect::Helps, Topic::Capacity),
+    Ignored { matters: is_other_signal, ..always("stop_signal", Effect::Decides, Topic::LastSave) },
+    always("storage_opt", Effect::Helps, Topic::Capacity),
+    always("sysctls", Effect::Decides, Topic::Kernel),
+    always("ulimits", Effect::Decides, Topic::Kernel),
+    Ignored { matters: has_tight_limit, ..always("ulimits-tight", Effect::Decides, Topic::Any) },
+    always("use_api_socket", Effect::Hinders, Topic::Start),
+    Ignored { matters: is_unknown_user, ..always("user", Effect::Decides, Topic::Any) },
+    always("userns_mode", Effect::None, Topic::Any),
+    always("uts", Effect::None, Topic::Any),
+    Ignored { matters: |name| name != "local", ..always("volume_driver", Effect::Helps, Topic::Any) },
+];
+
+/// `deploy.replicas` for the key of a row.
+fn field_of(key: &str) -> &str {
+    key.split('-').next().unwrap_or(key)
+}
+
+/// Whether Docker Compose knows a field of this name.
+pub(crate) fn is_field(name: &str) -> bool {
+    let recorded = RECORDED.iter().map(|row| row.key).filter(|key| !key.contains(['.', '-']));
+    name.starts_with("x-") || ENFORCED.split(' ').chain(WITHOUT_EFFECT.split(' ')).chain(recorded).any(|field| field == name)
+}
+
+/// Zero and -1 are no limit.
+fn is_below(limit: &Value, enough: i64) -> bool {
+    scalar(limit.get("soft").unwrap_or(limit)).parse::<i64>().is_ok_and(|limit| (1..enough).contains(&limit))
+}
+
+fn is_few_processes(limit: &Value) -> bool {
+    is_below(limit, ENOUGH_PROCESSES)
+}
+
+fn has_tight_limit(limits: &Value) -> bool {
+    map(limits, "").iter().any(|(name, limit)| match name.as_str() {
+        "core" | "memlock" | "msgqueue" | "nice" | "rtprio" | "sigpending" | "stack" => false,
+        "nofile" => is_below(limit, ENOUGH_FILES),
+        "nproc" => is_few_processes(limit),
+        _ => scalar(limit.get("soft").unwrap_or(limit)) != "-1",
+    })
+}
+
+fn has_own_profile(options: &Value) -> bool {
+    let is_harmless =
+        |option: &str| ["no-new-privileges", "label", "unconfined", "docker-default"].iter().any(|word| option.contains(word));
+    !list(options, "").iter().filter_map(Value::as_str).all(is_harmless)
+}
+
+/// Redis saves at SIGTERM and SIGINT.
+fn is_other_signal(signal: &Value) -> bool {
+    !["", "TERM", "INT", "15", "2"].contains(&scalar(signal).to_uppercase().trim_start_matches("SIG"))
+}
+
+fn is_unknown_user(user: &Value) -> bool {
+    scalar(user).split(':').next().is_some_and(|name| !name.is_empty() && user_id(name).is_none())
+}
+
+/// The words of `entrypoint` and `command`.
+fn command_line(service: &Value) -> Vec<String> {
+    let fields = [&service["entrypoint"], &service["command"]].into_iter().filter(|field| !field.is_null());
+    fields.filter_map(Command::of).flat_map(|command| command.words).collect()
+}
+
+/// Whether all that a service runs leaves the content of files alone.
+fn only_sets_owners(service: &Value) -> bool {
+    let script = match &command_line(service)[..] {
+        [shell, _, script] if shell.ends_with("sh") => script.clone(),
+        words => words.join(" "),
+    };
+    let mut programs = script.split([';', '&', '|', '\n']).filter_map(|command| command.split_whitespace().next());
+    let is_simple = !script.is_empty() && !script.contains(['>', '`', '(']);
+    is_simple && programs.all(|program| ["chown", "chmod", "chgrp", "mkdir", "echo", "set", "true"].contains(&program))
+}
+
+fn shares_a_volume(one: &Value, other: &Value) -> bool {
+    let is_mounted = |source: &str| !source.is_empty() && list(one, "/volumes").iter().any(|mount| mount["source"] == source);
+    list(other, "/volumes").iter().any(|mount| mount["read_only"] != true && is_mounted(text(mount, "/source")))
+}
+
+impl Project {
+    /// Records what the run ignores of a Redis or Sentinel. `masters` are the hosts that it follows or watches.
+    pub(super) fn record_ignored(&self, object: &mut Object, name: &str, masters: &[&str]) {
+        let services = &self.model["services"];
+        let service = &services[name];
+        for row in RECORDED {
+            let value = service.pointer(&format!("/{}", field_of(row.key).replace('.', "/"))).unwrap_or(&Value::Null);
+            let is_empty = value.is_null() || *value == false || value.as_array().is_some_and(Vec::is_empty);
+            if !is_empty && (row.matters)(value) {
+                self.ignore(object, row.key, value);
+            }
+        }
+        for (other, needs) in map(service, "/depends_on") {
+            let other = &services[other];
+            let key = match (needs["condition"] == "service_completed_successfully", shares_a_volume(service, other)) {
+                (false, _) => continue,
+                (true, false) => "depends_on-success",
+                (true, true) if only_sets_owners(other) => "depends_on-owner",
+                (true, true) => "depends_on-files",
+            };
+            self.ignore(object, key, &command_line(other).into());
+        }
+        if service["privileged"] == true && command_line(service).first().is_some_and(|program| program.ends_with("sh")) {
+            self.ignore(object, "privileged-script", &Value::Null);
+        }
+        let is_apart = |master: &Value| network_keys(master).all(|key| network_keys(service).all(|own| own != key));
+        if masters.iter().filter_map(|host| services.get(host)).any(is_apart) {
+            self.ignore(object, "networks", &service["networks"]);
+        }
+    }
+
+    /// Gives a service the record with this key.
+    pub(super) fn ignore(&self, object: &mut Object, key: &str, value: &Value) {
+        let annotation = format!("{IGNORED}{key}");
+        annotate(object, &annotation, format!("{:.12x}", Sha256::digest(value.to_string())));
+        let place = self.place(object.service_name(), &field_of(key).replace('.', "/"), "");
+        object.places.insert(annotation, place);
+    }
+}
+
+impl Object {
+    fn ignored_rows(&self) -> impl Iterator<Item = (&'static Ignored, &Place)> {
+        let rows = if self.is_of_compose() { RECORDED } else { &[] };
+        rows.iter().filter_map(|row| Some((row, self.places.get(&format!("{IGNORED}{}", row.key))?)))
+    }
+
+    /// The records of a Redis or Sentinel of a Compose file.
+    pub(crate) fn ignored_fields(&self) -> Vec<Assumption> {
+        let mut records = Vec::new();
+        for (row, place) in self.ignored_rows() {
+            let field = format!("`{}`", field_of(row.key));
+            let remedy = if matches!(row.effect, Effect::Decides | Effect::Hinders) { "; test a copy that does without it" } else { "" };
+            let text = format!("{field} of {} ({place}) is ignored here{remedy}", self.service_name());
+            records.push(Assumption::new(Kind::Ignored, row.effect, field, text).about(row.topic));
+        }
+        records
+    }
+
+    /// The same as remarks of its manifest set.
+    pub(super) fn remarks_on_ignored_fields(&self) -> Vec<(Place, String)> {
+        let text = |row: &Ignored| format!("`{}` of {} is ignored", field_of(row.key), self.service_name());
+        let mut remarks: Vec<_> = self.ignored_rows().map(|(row, place)| (place.clone(), text(row))).collect();
+        remarks.dedup();
+        remarks
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_field_in_the_schema_of_docker_compose_has_a_class() {
+        let fields = std::fs::read_to_string("fixtures/docker-compose/fields.txt").expect("the recorded fields");
+        let without_class: Vec<&str> = fields.lines().filter(|field| !is_field(field)).collect();
+        assert!(fields.lines().count() > 80 && without_class.is_empty(), "{without_class:?}");
+    }
+}

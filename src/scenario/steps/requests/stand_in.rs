@@ -1,0 +1,89 @@
+//! Records the answers that a stand-in cannot give for its image: those that depend on its version, its modules or the kernel.
+
+use super::answer::{Answer, Kind as Request};
+use crate::{
+    base::assumption::{Assumption, Effect, Kind, Topic},
+    manifest::ImageRef,
+    scenario::steps::{
+        World,
+        stage::{Stage, assumed},
+        words::Command,
+    },
+};
+
+/// Words of a request or a check that ask for a parameter of the kernel, or for what follows from one.
+const OF_KERNEL: [&str; 7] = ["/proc/", "/sys/", "sysctl", "ulimit", "maxclients", "somaxconn", "tcp backlog"];
+const OF_VERSION: [&str; 7] =
+    ["redis_version", "valkey_version", "server_name", "-server --version", "-server -v", "-cli --version", "\"version\""];
+
+/// The image of Redis, for which programs of this machine run.
+struct StandIn {
+    written: String,
+    image: ImageRef,
+    is_other_version: bool,
+}
+
+impl StandIn {
+    fn of(stage: &Stage) -> Option<Self> {
+        let id = stage.redis().ok()?.role.server.id;
+        let written = stage.set().ok()?.get(&id.workload)?.str_at(&format!("{}/image", id.pointer))?.to_owned();
+        let applied = stage.applied().ok().filter(|applied| assumed::is_stand_in(stage, applied, &written))?;
+        Some(Self { is_other_version: applied.other_version(&written).is_some(), written, image: id.image })
+    }
+
+    fn record(&self, effect: Effect, difference: &str) -> Assumption {
+        let remedy = "run with access to the registry, or name a program under `images:` in the config file";
+        Assumption::new(Kind::StandIn, effect, &self.written, format!("the stand-in for {} {difference}; {remedy}", self.written))
+    }
+
+    fn of_answer(&self, answer: &Answer) -> Option<Assumption> {
+        let command = answer.origin.kind.command();
+        if let Some(name) = unknown_name(&answer.text) {
+            return self
+                .image
+                .may_add_command(&name, Command::is_name(&name))
+                .then(|| self.record(Effect::Decides, &format!("lacks {name}, which the image may have")));
+        }
+        if let Some(setting) = answer.origin.kind.setting().filter(|setting| self.image.may_add_setting(setting)) {
+            return (answer.text.is_empty() || answer.status.is_error()).then(|| self.record(Effect::Decides, &format!("lacks {setting}")));
+        }
+        let command = command?;
+        if self.image.lacks_command(&command.name()) {
+            return Some(self.record(Effect::Decides, &format!("has {}, which the image lacks", command.name())));
+        }
+        if command.is("MODULE|LIST") && self.image.has_modules() {
+            return Some(self.record(Effect::Decides, "lacks the modules of the image"));
+        }
+        let may_be_new_option = answer.text.starts_with("ERR syntax error") && self.is_other_version;
+        may_be_new_option.then(|| self.record(Effect::Hinders, "has another version, which may lack an option of this command"))
+    }
+
+    /// A tag such as `7` stands for a later version than the stand-in may have.
+    fn of_version(&self) -> Assumption {
+        self.record(if self.is_other_version { Effect::Decides } else { Effect::Hinders }, "reports its own version")
+    }
+}
+
+/// The command or subcommand that an error of Redis calls unknown, in capitals.
+fn unknown_name(text: &str) -> Option<String> {
+    let (_, rest) = text.split_once("ERR unknown command ").or_else(|| text.split_once("ERR unknown subcommand "))?;
+    Some(rest.split(['\'', '`']).nth(1)?.to_uppercase())
+}
+
+/// Call it for the step that gets these answers, and for each step that checks them.
+pub(super) fn record(world: &mut World, answers: &[Answer]) {
+    let is_of_server =
+        |answer: &&Answer| matches!(answer.origin.kind, Request::Command(_) | Request::Script(_) | Request::Setting(_) | Request::Log);
+    let answers: Vec<&Answer> = answers.iter().filter(is_of_server).collect();
+    let Some(step) = world.stage.case.scenario.steps.get(world.step).filter(|_| !answers.is_empty()) else { return };
+    let asked = step.value.to_lowercase();
+    if OF_KERNEL.iter().any(|word| asked.contains(word)) {
+        world.stage.assumed.touch(Topic::Kernel);
+    }
+    let Some(stand_in) = StandIn::of(&world.stage) else { return };
+    world.stage.assumed.extend(answers.iter().filter_map(|answer| stand_in.of_answer(answer)));
+    let is_report = |answer: &&Answer| answer.origin.kind.is("INFO HELLO") || matches!(answer.origin.kind, Request::Script(_));
+    if OF_VERSION.iter().any(|word| asked.contains(word)) && answers.iter().any(is_report) {
+        world.stage.assumed.add(stand_in.of_version());
+    }
+}

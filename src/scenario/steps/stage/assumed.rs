@@ -1,0 +1,153 @@
+//! Collects what a scenario assumed, and what its verdict depends on. `base::assumption` decides what follows.
+
+use crate::{
+    base::assumption::{Assumption, Claim, Effect, Kind, Topic, hold},
+    manifest::{Container, Object, Workload, json::text, roles::Volume},
+    plan::spec::Property,
+    rules::push_new,
+    scenario::steps::{Circumstance, Failure, Step, needs_applications, stage::Stage},
+    survival::run::peers,
+    targets::{Applied, image::Programs},
+    verdicts::Qualifier,
+};
+
+/// The records of one scenario, and the topics that its steps have touched.
+#[derive(Debug, Default)]
+pub(crate) struct Assumed {
+    records: Vec<Assumption>,
+    topics: Vec<Topic>,
+}
+
+impl Assumed {
+    pub(crate) fn add(&mut self, record: Assumption) {
+        push_new(&mut self.records, record);
+    }
+
+    pub(crate) fn extend(&mut self, records: impl IntoIterator<Item = Assumption>) {
+        records.into_iter().for_each(|record| self.add(record));
+    }
+
+    pub(crate) fn touch(&mut self, topic: Topic) {
+        push_new(&mut self.topics, topic);
+    }
+
+    pub(crate) fn last(&self, kind: Kind) -> Option<&Assumption> {
+        self.records.iter().rfind(|record| record.kind == kind)
+    }
+
+    /// The run has shown that these records do not matter.
+    pub(crate) fn withdraw(&mut self, kind: Kind) {
+        self.records.retain(|record| record.kind != kind);
+    }
+}
+
+/// All records so far.
+pub(crate) fn records(stage: &Stage) -> Vec<Assumption> {
+    let mut all = Vec::new();
+    if !stage.case.subject.repaired_errors().is_empty() {
+        all.push(Assumption::new(Kind::RepairedCopy, Effect::Helps, "manifests", "a repaired copy of the manifests ran"));
+    }
+    all.extend_from_slice(&stage.assumed.records);
+    let (Ok(applied), Ok(roles)) = (stage.applied(), stage.roles()) else { return all };
+    for without in applied.without_program.iter().filter(|without| roles.servers().any(|server| server.id.workload == without.owner)) {
+        let text = format!("the container {} of {} did not run", without.container, without.owner);
+        all.push(Assumption::new(Kind::WithoutContainer, Effect::Helps, &without.container, text));
+    }
+    all
+}
+
+/// What limits the tick of a scenario whose steps have passed. A failure means that there is no tick.
+pub(crate) fn hold_pass(stage: &Stage) -> Step<Vec<Qualifier>> {
+    let mut topics = topics_of_steps(stage);
+    topics.push(Topic::Start);
+    match hold(Claim::Pass, &topics, &records(stage)) {
+        Ok(named) => Ok(named.into_iter().map(Qualifier::of).collect()),
+        Err(record) => Err(Failure::skipped(&record.text).due_to(Some(Circumstance::Assumption))),
+    }
+}
+
+/// The same failure, which is no violation if a record can explain it.
+pub(crate) fn hold_failure(stage: &Stage, failure: Failure, is_of_start: bool) -> Failure {
+    let topics = if is_of_start { vec![Topic::Start] } else { topics_of_steps(stage) };
+    match hold(Claim::Failure, &topics, &records(stage)) {
+        Err(record) if failure.is_violation() => failure.unless(Some(record.text.clone())).due_to(Some(Circumstance::Assumption)),
+        _ => failure,
+    }
+}
+
+pub(crate) fn can_explain_failed_start(stage: &Stage) -> bool {
+    hold(Claim::Failure, &[Topic::Start], &records(stage)).is_err()
+}
+
+fn topics_of_steps(stage: &Stage) -> Vec<Topic> {
+    let case = &stage.case;
+    let steps = &case.scenario.steps;
+    let mut topics = stage.assumed.topics.clone();
+    match case.tagged_event() {
+        Some(event) if !event.spec().graceful => {}
+        Some(_) if stage.redis().is_ok_and(|redis| redis.role.server.config.is_on("appendonly", false)) => topics.push(Topic::Stop),
+        None if !steps.iter().any(|step| Property::InjectsFault.is_of(step)) => {}
+        Some(_) | None => topics.extend([Topic::Stop, Topic::LastSave]),
+    }
+    if case.injected().any(|event| event.traits().fills.is_some()) {
+        topics.push(Topic::Capacity);
+    }
+    if case.runs_applications() || stage.has_own_code() || steps.iter().any(needs_applications) {
+        topics.push(Topic::Applications);
+    }
+    topics
+}
+
+/// Whether programs of this machine run in place of the image, without the user having chosen them.
+pub(crate) fn is_stand_in(stage: &Stage, applied: &Applied, image: &str) -> bool {
+    let is_replaced = applied.stand_ins.contains(image) || stage.places.replaces(image);
+    is_replaced && !Programs::is_configured(&stage.case.subject.config.images, image)
+}
+
+/// The records that follow from applying these objects.
+pub(super) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -> Vec<Assumption> {
+    let mut records = applied.assumed.clone();
+    for container in objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers()) {
+        records.extend(of_image(stage, applied, &container));
+    }
+    let (Ok(roles), Ok(redis)) = (stage.roles(), stage.redis()) else { return records };
+    let servers = if stage.case.tagged_event().is_some() {
+        peers(&roles, &redis.role).into_iter().map(|(server, _)| server).collect()
+    } else {
+        Vec::from_iter(roles.servers())
+    };
+    for object in objects.iter().filter(|object| servers.iter().any(|server| server.id.workload == object.key())) {
+        records.extend(object.ignored_fields());
+    }
+    let id = &redis.role.server.id;
+    let Some(container) = objects.iter().find(|object| object.key() == id.workload).and_then(|object| object.at(&id.pointer)) else {
+        return records;
+    };
+    let image = text(container, "/image");
+    let needs_volume_of_image =
+        container["securityContext"]["readOnlyRootFilesystem"] == true && redis.role.data.volume == Volume::Container;
+    if needs_volume_of_image && id.image.declares_data_volume().is_none() && is_stand_in(stage, applied, image) {
+        let text = format!("the root is read-only, and the run assumes that {image} declares /data as a volume; mount a volume there");
+        records.push(Assumption::new(Kind::StandIn, Effect::Helps, "the volume of the image", text));
+    }
+    records
+}
+
+fn of_image(stage: &Stage, applied: &Applied, container: &Container<'_>) -> Option<Assumption> {
+    let image = text(container.json, "/image");
+    if is_stand_in(stage, applied, image) {
+        let program = container.json["command"][0].as_str().unwrap_or_else(|| text(container.json, "/args/0"));
+        if container.image().is_official() && container.image().is_alpine() && program.rsplit('/').next() == Some("bash") {
+            let text = format!("{image} has no bash, and its stand-in has; use `sh`, or run with access to the registry");
+            return Some(Assumption::new(Kind::StandIn, Effect::Decides, image, text));
+        }
+        return Some(Assumption::new(Kind::StandIn, Effect::None, image, format!("programs of this machine ran in place of {image}")));
+    }
+    if !applied.stand_ins.contains(image) && !stage.places.replaces(image) {
+        return None;
+    }
+    let is_server = stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.image == container.image()));
+    let effect = if is_server { Effect::None } else { Effect::Helps };
+    let text = format!("a program of `images:` in the config file ran in place of {image}");
+    Some(Assumption::new(Kind::OwnProgram, effect, image, text).about(Topic::Applications))
+}

@@ -1,0 +1,111 @@
+//! A verdict answers for what the run ignored, added and guessed. An ordinary Redis keeps its plain one.
+
+use super::{Answer, PROGRAM, Repository};
+use rstest::rstest;
+
+const SINGLE: &str = include_str!("../../../fixtures/repositories/restore-passes-with-nothing-lost/redis.yaml");
+const PING: &str = "Then Redis answers \"PING\" with \"PONG\"";
+
+fn compose(image: &str, fields: &str) -> String {
+    format!("volumes: {{data: {{}}}}\nservices:\n  redis: {{image: '{image}', restart: always, volumes: ['data:/data'], {fields}}}\n")
+}
+
+/// The config file ends with `config`, which may add a key to the system.
+fn verify(manifests: &str, steps: &str, config: &str) -> Answer {
+    let feature = format!("Feature: F\n@OWN-1\nRule: It holds\nScenario: S\n{steps}\n");
+    let config = format!("systems:\n  own:\n    features: own.feature\n    manifests: all.yaml\n{config}\n");
+    let repository = Repository::of(&[("all.yaml", manifests), ("own.feature", &feature), ("redis-conformance.yaml", &config)]);
+    on_one_line(repository.run("verify own --guarantee OWN-1"))
+}
+
+fn on_one_line(answer: Answer) -> Answer {
+    Answer { output: answer.output.split_whitespace().collect::<Vec<_>>().join(" "), ..answer }
+}
+
+#[test]
+fn an_ordinary_redis_has_its_records_only_in_json() {
+    let repository = Repository::of(&[("compose.yaml", &compose("redis:7.4-alpine", "sysctls: {net.core.somaxconn: 1024}, cpus: 1"))]);
+    let answer = repository.run("verify . --event pod-deleted --format json");
+    answer.is(0, &["\"keeps\"", "\"assumed\"", "\"stand-in\"", "\"`sysctls`\""]);
+    assert!(!answer.stdout.contains("qualifiers"), "{}", answer.stdout);
+}
+
+#[rstest]
+#[case::a_module("redis:8.2", "JSON.SET a $ []", "the answer is \"OK\"", 4, "lacks JSON.SET")]
+#[case::a_module_that_is_forbidden("redis:8.2", "JSON.SET a $ []", "the answer is the error \"ERR\"", 4, "lacks JSON.SET")]
+#[case::a_module_that_the_image_lacks_too("redis:7.0", "JSON.SET a $ []", "the answer is \"OK\"", 1, "unknown command")]
+#[case::a_command_that_the_image_lacks("redis:6.2", "EXPIRETIME a", "the answer is \"-2\"", 4, "has EXPIRETIME")]
+#[case::the_version("redis:6.2", "INFO server", "the field \"redis_version\" of the answer is at least 7", 4, "its own version")]
+#[case::any_other_field("redis:6.2", "INFO server", "the field \"tcp_port\" of the answer is \"6379\"", 0, "OWN-1")]
+fn a_stand_in_answers_only_for_what_it_shares_with_its_image(
+    #[case] image: &str,
+    #[case] command: &str,
+    #[case] check: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    verify(&compose(image, ""), &format!("Given Redis runs\nWhen \"{command}\" is sent to Redis\nThen {check}"), "").is(exit, &[words]);
+}
+
+#[test]
+fn a_variant_names_each_change() {
+    let manifests = compose("redis:7.0", "command: --min-replicas-to-write 1");
+    verify(&manifests, &format!("Given Redis runs from the variant \"single\"\n{PING}"), "").is(0, &["`min-replicas-to-write` that the run"]);
+}
+
+#[test]
+fn more_nodes_than_were_asked_for_are_named() {
+    verify(SINGLE, &format!("Given a cluster with 2 nodes\nAnd Redis runs\n{PING}"), "").is(0, &["on 5 nodes"]);
+}
+
+#[test]
+fn a_program_in_place_of_an_application_is_named() {
+    let manifests = compose("redis:7.0", "") + "  shop: {image: 'shop:1', command: '600', stop_grace_period: 0s}\n";
+    let steps = "Given Redis runs\nWhen the command \"echo a\" is run in the workload \"shop\"\nThen the answer is \"a\"";
+    verify(&manifests, steps, "images: {'shop:1': /bin/sleep}").is(0, &["with a program in place of shop:1"]);
+}
+
+#[rstest]
+#[case::a_file_on_no_volume("docker compose exec redis touch /tmp/a; docker compose restart redis", Some("would also keep /tmp/a"))]
+#[case::files_that_docker_treats_alike("docker compose exec redis touch /data/a /run/a; docker compose restart redis", None)]
+#[case::a_service_that_does_not_run("docker compose restart", Some("service shop was not stopped or restarted"))]
+fn a_restart_that_differs_from_docker_holds_in_part(#[case] script: &str, #[case] words: Option<&str>) {
+    let manifests = compose("redis:7.0", "tmpfs: /run") + "  shop: {image: 'shop:1'}\n";
+    let steps = format!("Given Redis runs\nWhen the document's commands are run\n\"\"\"\n{script}\n\"\"\"\n{PING}");
+    let answer = verify(&manifests, &steps, "    start: [redis]");
+    answer.is(0, words.as_slice());
+    assert_eq!(answer.output.contains("in part"), words.is_some(), "{}", answer.output);
+}
+
+#[rstest]
+#[case("post_start: [{command: redis-cli flushall}]", "what it keeps is unknown (`post_start` may change that)")]
+#[case("runtime: runsc", "(snapshots on a volume, ignoring `runtime`)")]
+#[case("cap_drop: [ALL], cap_add: [SETUID, SETGID], command: --appendonly yes", "capability-dropped")]
+#[case("ulimits: {nofile: 65535}, stop_signal: SIGINT, read_only: true", "(snapshots on a volume)")]
+fn the_line_of_check_answers_for_each_field(#[case] fields: &str, #[case] words: &str) {
+    on_one_line(Repository::of(&[("compose.yaml", &compose("redis:7.0", fields))]).run("check")).is(0, &[words]);
+}
+
+#[test]
+fn gate_does_not_pass_a_change_that_the_run_ignores() {
+    let repository = Repository::of(&[("compose.yaml", &compose("redis:7.0", ""))]);
+    repository.commit();
+    repository.write(&[("compose.yaml", &compose("redis:7.0", "stop_signal: SIGKILL"))]);
+    repository.commit();
+    repository.run("gate --base HEAD~1 --event pod-deleted").is(4, &["stop_signal"]);
+}
+
+#[rstest]
+#[case::a_monitor_that_selects_nothing("HA-16 --tags 'not @shared'", "assuming a client that the monitor selects")]
+#[ignore = "slow: runs Sentinels"]
+#[case::snippets_that_stop_redis("HA-26 --tags @shared", "Redis does not start with the tuning snippets")]
+fn a_built_in_guarantee_names_its_help_on_a_copy_of_the_example(#[case] selection: &str, #[case] words: &str) {
+    let repository = Repository::of(&[]);
+    repository.shell(&format!("cp -R '{}/k8s/aikernel/base' k8s", env!("CARGO_MANIFEST_DIR"))).passes();
+    on_one_line(repository.run(&format!("verify aikernel --manifests k8s --guarantee {selection}"))).is(0, &[words]);
+}
+
+#[test]
+fn projects_get_the_answers_recorded_from_docker_compose() {
+    Repository::of(&[]).shell(&format!("'{}/ci/compose' ours '{PROGRAM}'", env!("CARGO_MANIFEST_DIR"))).passes();
+}
