@@ -557,8 +557,11 @@ Feature: Redis as the distributed cache of AIKernel
 
     @shared
     Scenario: Redis evicts keys before its container is full
+      The refutation is true of any Redis. The scenario above shows it on the example manifests.
+
       Given Redis runs
       Then maxmemory is below the memory limit of its container
+      And this refutes the document: "Redis does not start with the tuning snippets, because a comment may not follow a setting"
 
     Scenario Outline: <policy> keeps the keys that are in use
       maxmemory is small here, so the replication backlog must be small too.

@@ -246,3 +246,12 @@ fn in_docker_a_project_of_the_same_name_keeps_its_keys_when_a_runbook_flushes() 
         assert_eq!(project.redis("GET order"), "1", "{exec}");
     }
 }
+
+#[test]
+#[ignore = "slow: runs Docker Compose"]
+fn in_docker_compose_projects_give_the_recorded_answers() {
+    let _alone = crate::alone();
+    let mut compare = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/ci/compose"));
+    let output = compare.args(["docker", env!("CARGO_BIN_EXE_redis-conformance")]).output().expect("it starts");
+    assert!(output.status.success(), "{}", told(&output));
+}

@@ -50,7 +50,8 @@ fn a_stand_in_answers_only_for_what_it_shares_with_its_image(
 #[test]
 fn a_variant_names_each_change() {
     let manifests = compose("redis:7.0", "command: --min-replicas-to-write 1");
-    verify(&manifests, &format!("Given Redis runs from the variant \"single\"\n{PING}"), "").is(0, &["`min-replicas-to-write` that the run"]);
+    verify(&manifests, &format!("Given Redis runs from the variant \"single\"\n{PING}"), "")
+        .is(0, &["`min-replicas-to-write` that the run"]);
 }
 
 #[test]

@@ -153,7 +153,7 @@ fn a_clean_result_says_what_redis_keeps_and_offers_a_run() {
 }
 
 #[rstest]
-#[case("stop_signal: SIGKILL", "unknown at a restart and `down` (it may not save when it stops)")]
+#[case("stop_signal: SIGKILL", "unknown at a restart and `down` (`stop_signal` may change that)")]
 #[case("network_mode: host", "open to other machines; no password")]
 fn a_field_of_compose_changes_the_line(#[case] field: &str, #[case] words: &str) {
     Repository::of(&[("compose.yaml", &PLAIN.replace("volumes", &format!("{field}, volumes")))]).run("check").is(0, &[words]);

@@ -2,6 +2,7 @@
 
 mod advice;
 mod applications;
+mod assumed;
 mod cases;
 mod compose;
 mod definitions;

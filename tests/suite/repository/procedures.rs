@@ -92,7 +92,7 @@ fn a_config_file_that_only_docker_would_keep_earns_no_tick() {
 #[test]
 fn a_file_that_only_docker_would_keep_is_no_violation() {
     let script = "docker compose exec redis touch /tmp/a\ndocker compose restart\ndocker compose exec redis cat /tmp/a";
-    expect(COMPOSE, &(commands(script) + KEPT), 3, "a restart keeps only the volumes");
+    expect(COMPOSE, &(commands(script) + KEPT), 4, "a restart keeps only the volumes");
 }
 
 #[rstest]

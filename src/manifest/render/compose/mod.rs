@@ -62,6 +62,7 @@ pub(crate) use application::{Restart, UNBUILT_IMAGE};
 pub(crate) use development::{Development, is_for_development};
 pub(crate) use dns::is_loopback;
 pub(in crate::manifest) use dns::{Dns, Lookup};
+pub(crate) use fields::is_field as is_service_field;
 pub(crate) use misplaced::MISPLACED_VOLUME;
 pub(crate) use names::Names;
 pub(in crate::manifest) use paths::{
@@ -70,7 +71,6 @@ pub(in crate::manifest) use paths::{
 pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of};
 pub(crate) use resolve::project_name;
 use serde_json::{Value, json};
-pub(crate) use fields::is_field as is_service_field;
 use std::{
     borrow::Cow,
     collections::BTreeMap,
