@@ -163,7 +163,24 @@ pub(super) fn drafts(facts: &Facts<'_>, observation: Option<&Observation>) -> Ve
         }
         Some(draft)
     };
-    current.filter_map(advised).collect()
+    let undecided = current.clone().filter_map(|(_, connection)| left_to_plugin(connection, observation));
+    current.filter_map(advised).chain(undecided).collect()
+}
+
+/// A run says nothing about such a connection: its client passes the policies.
+fn left_to_plugin(connection: &Connection, observation: Option<&Observation>) -> Option<Draft> {
+    let policy = connection.plugin_policy.as_ref()?;
+    let source = Source::StandIn {
+        reason: "Only its network plugin enforces that policy.".into(),
+        remedy: "Check that the policy admits the application. If it does, let a rule name its pods by their labels. \
+            `verify --with FILE` can supply such a copy."
+            .into(),
+    };
+    let why = format!("{}: the files do not show that {} admits it", start(connection, "may not reach"), policy.title);
+    let explanation = Explanation { why, ..Explanation::default() }.at(policy.place.clone()).predicted().fails(source);
+    let mut draft = finding(connection, Some(FaultKind::Blocked), explanation);
+    draft.finding.events = Vec::from_iter(observation.and_then(|observation| observation.event));
+    Some(draft)
 }
 
 /// The advice for these manifests, where the rule's own is for any.

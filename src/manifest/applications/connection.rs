@@ -7,7 +7,7 @@ use super::{
     login,
     login::Login,
     policies,
-    policies::Access,
+    policies::{Access, PluginPolicy},
 };
 use crate::manifest::{
     ObjectKey, Place, Source, Workload,
@@ -60,6 +60,8 @@ pub(crate) struct Connection {
     pub(crate) sources: Sources,
     /// What the manifests do not show.
     pub(crate) unknown: Option<String>,
+    /// It may block the connection, and no run enforces it.
+    pub(crate) plugin_policy: Option<PluginPolicy>,
     pub(crate) is_external: bool,
     pub(super) bundled: Option<Bundled>,
     /// It has a fault, and only an env file that it shares with a client suggests that it uses Redis.
@@ -124,6 +126,7 @@ impl Connection {
             fault: None,
             sources: Sources::default(),
             unknown: None,
+            plugin_policy: None,
             is_external: false,
             bundled: None,
             is_assumed: false,
@@ -198,7 +201,7 @@ impl Connection {
         let is_final = !(*is_in_file && client.has_hidden_settings);
         let source = source.clone().max(Source::written_if(is_final, "no other setting overrides this one"));
         let fault = Fault { kind: FaultKind::SwitchedOff, why: format!("{name} switches it off"), place: place.clone(), source };
-        Some(Self { dial: None, unknown: None, bundled: None, fault: Some(fault), ..connection })
+        Some(Self { dial: None, unknown: None, plugin_policy: None, bundled: None, fault: Some(fault), ..connection })
     }
 
     pub(super) fn has_fault(&self, kind: FaultKind) -> bool {
@@ -338,6 +341,11 @@ impl Connection {
         };
         match access {
             Access::Open => return None,
+            Access::LeftToPlugin(policy) => {
+                self.unknown.get_or_insert_with(|| format!("its network policies were not tested: {} may block it", policy.title));
+                self.plugin_policy = Some(policy);
+                return None;
+            }
             Access::Unknown(why) => {
                 self.unknown.get_or_insert_with(|| format!("its network policies were not tested: {why}"));
                 return None;

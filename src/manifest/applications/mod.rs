@@ -237,6 +237,7 @@ impl Applications {
             unknown,
             redis,
             connection.is_assumed,
+            &connection.plugin_policy,
         ));
         let index = *known.entry(key).or_insert(self.connections.len());
         if let Some(equal) = self.connections.get_mut(index) {
@@ -337,8 +338,11 @@ impl Applications {
 
     /// Differs if a connection, a use or a restore does.
     pub(crate) fn fingerprint(&self) -> String {
-        let connections: Vec<_> =
-            self.connections.iter().map(|one| (&one.address, &one.dial, one.fault.as_ref().map(|fault| fault.kind))).collect();
+        let connections: Vec<_> = self
+            .connections
+            .iter()
+            .map(|one| (&one.address, &one.dial, one.fault.as_ref().map(|fault| fault.kind), one.plugin_policy.is_some()))
+            .collect();
         let uses: BTreeSet<_> =
             self.hints.iter().flat_map(|(redis, hints)| hints.iter().flatten().map(move |hint| (redis, hint.kind.to_string()))).collect();
         let restores: BTreeSet<_> = self.restores.iter().map(|(redis, restore)| (redis, &restore.file, restore.converts)).collect();

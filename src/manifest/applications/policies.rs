@@ -10,6 +10,14 @@ use crate::manifest::{
 use serde_json::{Map, Value};
 use std::collections::HashMap;
 
+/// A network plugin's own policy that the files do not show to admit a connection.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct PluginPolicy {
+    /// Its kind and name.
+    pub(crate) title: String,
+    pub(crate) place: Place,
+}
+
 pub(super) enum Access {
     /// No policy isolates either workload.
     Open,
@@ -18,6 +26,8 @@ pub(super) enum Access {
         why: String,
         place: Place,
     },
+    /// A policy of a network plugin may block it.
+    LeftToPlugin(PluginPolicy),
     /// With the reason.
     Unknown(String),
 }
@@ -31,12 +41,15 @@ pub(super) fn access(set: &Index<'_>, client: &Workload<'_>, server: &Workload<'
         return not_admitted(policy, client, port);
     }
     let of_client = from.policies(set, Direction::Egress);
-    let lacks_dns = !may_allow_dns(&of_client) && from.plugin_policy(set, Direction::Egress).is_none();
+    let lacks_dns = !may_allow_dns(&of_client) && !from.may_get_dns_from_plugin(set);
     if let Some(policy) = of_client.first().filter(|_| lacks_dns) {
         return not_let_out(policy, "DNS server");
     }
     match (ingress, decide(set, Direction::Egress, &from, &to, port)) {
         (_, Decision::Denied(policy)) => not_let_out(policy, &format!("Redis at port {port}")),
+        (Decision::LeftToPlugin(policy), _) | (_, Decision::LeftToPlugin(policy)) => {
+            Access::LeftToPlugin(PluginPolicy { title: format!("{} {}", policy.kind(), policy.name()), place: policy.place_of("/spec") })
+        }
         (Decision::Unknown(why), _) | (_, Decision::Unknown(why)) => Access::Unknown(why),
         (Decision::Open, Decision::Open) => Access::Open,
         _ => Access::Admitted,

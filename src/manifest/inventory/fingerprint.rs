@@ -27,7 +27,9 @@ pub(super) fn fingerprint(index: &Index<'_>, roles: &Roles, untested: &[Untested
     let texts = objects.iter().map(text).chain(untested.iter().map(|one| one.fingerprint.clone()));
     let connections = Applications::of(index, roles).connections;
     let faults = connections.iter().filter_map(|connection| Some(format!("{:?}{}", connection.fault.as_ref()?.kind, connection.place)));
-    let texts: BTreeSet<String> = texts.chain(faults).collect();
+    let undecided =
+        connections.iter().filter(|connection| connection.plugin_policy.is_some()).map(|connection| connection.place.to_string());
+    let texts: BTreeSet<String> = texts.chain(faults).chain(undecided).collect();
     format!("{:x}", Sha256::digest(texts.into_iter().collect::<String>()))
 }
 

@@ -17,6 +17,7 @@ pub mod kinds;
 pub(super) mod meaning;
 pub(crate) mod network_policy;
 pub(super) mod objects;
+mod plugin_policy;
 pub mod pointer;
 pub mod quantity;
 pub(super) mod refusal;

@@ -1,7 +1,14 @@
 //! What NetworkPolicies allow. Predictions, the explanations of steps and the local target's packet filter all ask here.
 
+pub(crate) use super::plugin_policy::labels::{NAMESPACE_NAME, Pod};
+pub use super::plugin_policy::traffic::Direction;
 use super::{
     json::{self, list, map, text},
+    plugin_policy::{
+        self,
+        labels::{Match, is_added_later},
+        traffic::{Effect, Traffic},
+    },
     selector,
     workload::number,
 };
@@ -9,26 +16,12 @@ use crate::manifest::{Index, Object, Workload};
 use serde_json::{Map, Value, json};
 use std::{ops::RangeInclusive, sync::LazyLock};
 
-pub(crate) const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
-
-/// Parts of the labels that controllers add to pods.
-const ADDED_LABELS: [&str; 2] = ["kubernetes.io/pod-", "job-name"];
-
 /// The cluster's name server as policies find it on kind, k3s and elsewhere.
 pub(crate) static NAME_SERVER: LazyLock<Value> = LazyLock::new(|| {
     json!({ "metadata": { "namespace": "kube-system", "labels": { "k8s-app": "kube-dns" } }, "spec": { "containers": [{ "ports": [
         { "name": "dns", "containerPort": 53, "protocol": "UDP" }, { "name": "dns-tcp", "containerPort": 53, "protocol": "TCP" }
     ] }] } })
 });
-
-/// The direction of a new connection, as the isolated pod sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    /// It comes in.
-    Ingress,
-    /// It goes out.
-    Egress,
-}
 
 impl Direction {
     pub(crate) const BOTH: [Self; 2] = [Self::Ingress, Self::Egress];
@@ -56,16 +49,6 @@ impl Direction {
             types => types.iter().filter_map(Value::as_str).any(|written| written.eq_ignore_ascii_case(name)),
         }
     }
-}
-
-/// A pod as policies see it.
-pub(crate) struct Pod<'a> {
-    pub(crate) namespace: &'a str,
-    pub(crate) labels: &'a Map<String, Value>,
-    /// `None` if no file has the namespace.
-    pub(crate) namespace_labels: Option<&'a Map<String, Value>>,
-    /// Its containers give ports their names.
-    pub(crate) spec: &'a Value,
 }
 
 /// A term of a peer that a pod does not meet.
@@ -115,33 +98,22 @@ impl<'a> Pod<'a> {
 
     /// A network plugin's own policy that may select it. Such a policy can allow or deny any of its connections in this direction.
     pub(crate) fn plugin_policy<'s>(&self, set: &Index<'s>, direction: Direction) -> Option<&'s Object> {
-        set.plugin_policies.iter().copied().find(|policy| self.may_be_selected_by(policy, direction))
+        set.plugin_policies.iter().copied().find(|policy| plugin_policy::may_select(policy, self, direction))
     }
 
-    fn may_be_selected_by(&self, policy: &Object, direction: Direction) -> bool {
-        let is_namespaced = matches!(policy.kind(), "CiliumNetworkPolicy" | "NetworkPolicy");
-        if is_namespaced && policy.namespace() != self.namespace {
-            return false;
-        }
-        let mut specs = policy.at("/spec").into_iter().chain(list(&policy.json, "/specs"));
-        !policy.kind().starts_with("Cilium") || specs.any(|spec| self.may_be_selected_by_cilium(spec, direction))
+    /// Whether an egress rule of a network plugin's own policy has the port of DNS.
+    pub(crate) fn may_get_dns_from_plugin(&self, set: &Index<'_>) -> bool {
+        self.effect_on_dns(set).allows != Match::No
     }
 
-    fn may_be_selected_by_cilium(&self, spec: &Value, direction: Direction) -> bool {
-        let fields = match direction {
-            Direction::Ingress => ["ingress", "ingressDeny", "enableDefaultDeny"],
-            Direction::Egress => ["egress", "egressDeny", "enableDefaultDeny"],
-        };
-        let has_rules_for_pods = spec["nodeSelector"].is_null() && fields.iter().any(|field| !spec[*field].is_null());
-        has_rules_for_pods && map(spec, "/endpointSelector/matchLabels").iter().all(|(key, value)| self.may_have_label(key, value))
+    fn effect_on_dns(&self, set: &Index<'_>) -> Effect {
+        let dns = Traffic { direction: Direction::Egress, own: self, peer: None, protocol: "UDP", port: 53 };
+        plugin_policy::effect(&set.plugin_policies, &dns)
     }
 
-    /// Cilium writes the source of a label before a colon, and adds labels of its own that begin with `io.`.
-    fn may_have_label(&self, key: &str, value: &Value) -> bool {
-        match key.split_once(':').map_or(key, |(_, key)| key) {
-            "io.kubernetes.pod.namespace" if self.namespace != "default" => value.as_str() == Some(self.namespace),
-            key => key.starts_with("io.") || is_added_later(key) || self.labels.get(key) == Some(value),
-        }
+    fn may_lose_dns_by_plugin(&self, set: &'a Index<'_>) -> bool {
+        let effect = self.effect_on_dns(set);
+        effect.isolates != Match::No && effect.allows == Match::No && !may_allow_dns(&self.policies(set, Direction::Egress))
     }
 
     /// Why a peer with selectors does not stand for this pod. Empty if it does.
@@ -184,10 +156,6 @@ impl<'a> Pod<'a> {
     pub(crate) fn has_port_in(&self, rule: &Value, port: u16) -> bool {
         covers(rule, self.spec, "tcp", port)
     }
-}
-
-fn is_added_later(label: &str) -> bool {
-    ADDED_LABELS.iter().any(|part| label.contains(part))
 }
 
 fn unmet_terms(wanted: &Value, labels: &Map<String, Value>) -> Vec<Term> {
@@ -246,7 +214,9 @@ pub(crate) enum Decision<'a> {
     Allowed,
     /// With the first policy that isolates that end.
     Denied(&'a Object),
-    /// With the reason.
+    /// This policy of a network plugin may decide either way.
+    LeftToPlugin(&'a Object),
+    /// Nothing shows that it is dropped, and no run can try it. With the reason.
     Unknown(String),
 }
 
@@ -256,9 +226,30 @@ pub(crate) fn decide<'a>(set: &'a Index<'_>, direction: Direction, client: &Pod<
         Direction::Ingress => (server, client),
         Direction::Egress => (client, server),
     };
-    if let Some(policy) = own.plugin_policy(set, direction) {
-        return Decision::Unknown(not_evaluated(policy));
+    let standard = decide_by_standard_policies(set, direction, own, other, port);
+    let Some(first) = own.plugin_policy(set, direction) else { return standard };
+    let traffic = Traffic { direction, own, peer: Some(other), protocol: "TCP", port };
+    let effect = plugin_policy::effect(&set.plugin_policies, &traffic);
+    let is_allowed = match standard {
+        Decision::Denied(_) if effect.allows == Match::No => return standard,
+        Decision::Allowed => true,
+        Decision::Open if effect.isolates == Match::No => true,
+        _ => effect.allows == Match::Yes,
+    };
+    let may_lose_dns = direction == Direction::Egress && own.may_lose_dns_by_plugin(set);
+    let denying = set.plugin_policies.iter().copied().find(|policy| plugin_policy::effect(&[*policy], &traffic).denies != Match::No);
+    match denying {
+        None if is_allowed && !may_lose_dns => Decision::Unknown(format!(
+            "{} {} does not seem to block it, but only its network plugin enforces that policy",
+            first.kind(),
+            first.name()
+        )),
+        denying => Decision::LeftToPlugin(denying.unwrap_or(first)),
     }
+}
+
+fn decide_by_standard_policies<'a>(set: &'a Index<'_>, direction: Direction, own: &Pod<'a>, other: &Pod<'a>, port: u16) -> Decision<'a> {
+    let server = if direction == Direction::Ingress { own } else { other };
     let policies = own.policies(set, direction);
     let Some(&first) = policies.first() else { return Decision::Open };
     let rules = policies.iter().flat_map(|policy| list(&policy.json, direction.rules()));
@@ -301,14 +292,15 @@ mod tests {
         policy("networking.k8s.io", "NetworkPolicy", "a", &format!("spec: {{podSelector: {{}}, ingress: [{rule}]}}"))
     }
 
-    fn decision(policies: &str) -> &'static str {
+    fn decision(policies: &str, direction: Direction) -> &'static str {
         let set = ManifestSet::parse(&format!("{PODS}{policies}"), "a.yaml").expect("manifests");
         let index = Index::of(&set);
         let pods: Vec<_> = set.workloads().map(|workload| Pod::of(&index, &workload)).collect();
-        match decide(&index, Direction::Ingress, &pods[0], &pods[1], 6379) {
+        match decide(&index, direction, &pods[0], &pods[1], 6379) {
             Decision::Open => "open",
             Decision::Allowed => "allowed",
             Decision::Denied(_) => "denied",
+            Decision::LeftToPlugin(_) => "plugin",
             Decision::Unknown(_) => "unknown",
         }
     }
@@ -323,22 +315,67 @@ mod tests {
     #[case::label_of_a_controller("{from: [{podSelector: {matchLabels: {job-name: web}}}]}", "unknown")]
     #[case::one_peer_is_enough("{from: [{ipBlock: {cidr: 10.0.0.0/8}}, {podSelector: {}}]}", "allowed")]
     fn a_rule_decides_by_peer_and_port(#[case] rule: &str, #[case] expected: &str) {
-        assert_eq!(decision(&standard(rule)), expected);
+        assert_eq!(decision(&standard(rule), Direction::Ingress), expected);
+    }
+
+    /// The decisions without a standard policy, beside one that denies, and beside one that allows.
+    type Expected = [&'static str; 3];
+    const UNRELATED: Expected = ["open", "denied", "allowed"];
+    const ADMITS: Expected = ["unknown"; 3];
+    const ADMITS_OTHERS: Expected = ["plugin", "denied", "unknown"];
+    const MAY_ADMIT: Expected = ["plugin", "plugin", "unknown"];
+    const DENIES: Expected = ["plugin", "denied", "plugin"];
+    const UNREAD: Expected = ["plugin"; 3];
+
+    /// A group, a kind and a namespace.
+    type Kind = [&'static str; 3];
+    const CILIUM: Kind = ["cilium.io", "CiliumNetworkPolicy", "a"];
+    const CLUSTERWIDE: Kind = ["cilium.io", "CiliumClusterwideNetworkPolicy", "b"];
+    const CALICO: Kind = ["projectcalico.org", "NetworkPolicy", "a"];
+    const GLOBAL: Kind = ["crd.projectcalico.org", "GlobalNetworkPolicy", "b"];
+    const ADMIN: Kind = ["policy.networking.k8s.io", "AdminNetworkPolicy", "b"];
+
+    #[rstest]
+    #[case(CILIUM, "spec: {ingress: [{}], endpointSelector: {}}", ADMITS_OTHERS)]
+    #[case(CILIUM, "specs: [{ingress: [], endpointSelector: {matchLabels: {'k8s:app': redis}}}]", ADMITS_OTHERS)]
+    #[case(CILIUM, "spec: {ingress: [], endpointSelector: {matchLabels: {app: db}}}", UNRELATED)]
+    #[case(CILIUM, "spec: {ingress: [], endpointSelector: {matchLabels: {io.kompose.service: db}}}", UNRELATED)]
+    #[case(CILIUM, "spec: {ingress: [], endpointSelector: {matchExpressions: [{key: app, operator: In, values: [db]}]}}", UNRELATED)]
+    #[case(CILIUM, "spec: {egress: [], endpointSelector: {}}", UNRELATED)]
+    #[case(CILIUM, "spec: {ingress: [{fromEndpoints: [{matchLabels: {app: web}}], toPorts: [{ports: [{port: '6379'}]}]}]}", ADMITS)]
+    #[case(CILIUM, "spec: {ingress: [{fromEndpoints: [{}], toPorts: [{ports: [{port: '9121'}]}]}]}", ADMITS_OTHERS)]
+    #[case(CILIUM, "spec: {ingress: [{fromEndpoints: [{matchLabels: {io.kubernetes.pod.namespace: b}}]}]}", ADMITS_OTHERS)]
+    #[case(CILIUM, "spec: {ingress: [{fromEndpoints: [{matchLabels: {io.cilium.k8s.policy.serviceaccount: b}}]}]}", MAY_ADMIT)]
+    #[case(CILIUM, "spec: {ingress: [{fromEntities: [cluster]}], ingressDeny: [{fromEntities: [world]}]}", ADMITS)]
+    #[case(CILIUM, "spec: {ingressDeny: [{fromEndpoints: [{}]}]}", DENIES)]
+    #[case(["cilium.io", "CiliumNetworkPolicy", "b"], "spec: {ingress: [], endpointSelector: {}}", UNRELATED)]
+    #[case(CLUSTERWIDE, "spec: {ingress: [], endpointSelector: {}}", ADMITS_OTHERS)]
+    #[case(CLUSTERWIDE, "spec: {ingress: [], nodeSelector: {}}", UNRELATED)]
+    #[case(CALICO, "spec: {selector: all()}", ADMITS_OTHERS)]
+    #[case(CALICO, "spec: {selector: app == 'db', ingress: [{action: Allow}]}", UNRELATED)]
+    #[case(CALICO, "spec: {egress: [{action: Allow}]}", UNRELATED)]
+    #[case(CALICO, "spec: {ingress: [{action: Allow, source: {selector: app == 'web'}}, {action: Deny}]}", ADMITS)]
+    #[case(CALICO, "spec: {ingress: [{action: Deny, destination: {ports: ['6000:7000']}}, {action: Allow}]}", DENIES)]
+    #[case(CALICO, "spec: {ingress: [{action: Allow, protocol: UDP}]}", ADMITS_OTHERS)]
+    #[case(CALICO, "spec: {ingress: [{action: Allow, source: {nets: [10.0.0.0/8]}}]}", MAY_ADMIT)]
+    #[case(CALICO, "spec: {ingress: [{action: Pass}]}", UNREAD)]
+    #[case(CALICO, "spec: {tier: security}", UNREAD)]
+    #[case(["projectcalico.org", "NetworkPolicy", "b"], "spec: {ingress: [{action: Allow}]}", UNRELATED)]
+    #[case(["projectcalico.org", "StagedNetworkPolicy", "a"], "spec: {ingress: [{action: Allow}]}", UNRELATED)]
+    #[case(GLOBAL, "spec: {namespaceSelector: projectcalico.org/name == 'b', ingress: [{action: Allow}]}", UNRELATED)]
+    #[case(GLOBAL, "spec: {namespaceSelector: has(team), ingress: [{action: Allow}]}", ["unknown", "plugin", "unknown"])]
+    #[case(ADMIN, "spec: {subject: {namespaces: {}}}", UNREAD)]
+    #[case(ADMIN, "spec: {subject: {pods: {podSelector: {matchLabels: {app: db}}}}}", UNRELATED)]
+    fn a_plugins_policy_leaves_open_only_what_it_may_change(#[case] kind: Kind, #[case] spec: &str, #[case] expected: Expected) {
+        let own = policy(kind[0], kind[1], kind[2], spec);
+        assert_eq!([String::new(), standard(""), standard("{}")].map(|beside| decision(&(beside + &own), Direction::Ingress)), expected);
     }
 
     #[rstest]
-    #[case::all_pods("CiliumNetworkPolicy", "a", "spec: {ingress: [], endpointSelector: {}}", true)]
-    #[case::with_a_source("CiliumNetworkPolicy", "a", "specs: [{ingress: [], endpointSelector: {matchLabels: {'k8s:app': redis}}}]", true)]
-    #[case::other_pods("CiliumNetworkPolicy", "a", "spec: {ingress: [], endpointSelector: {matchLabels: {app: db}}}", false)]
-    #[case::other_namespace("CiliumNetworkPolicy", "b", "spec: {ingress: [], endpointSelector: {}}", false)]
-    #[case::whole_cluster("CiliumClusterwideNetworkPolicy", "b", "spec: {ingress: [], endpointSelector: {}}", true)]
-    #[case::other_direction("CiliumNetworkPolicy", "a", "spec: {egress: [], endpointSelector: {}}", false)]
-    #[case::nodes("CiliumClusterwideNetworkPolicy", "a", "spec: {ingress: [], nodeSelector: {}}", false)]
-    #[case::calico("NetworkPolicy", "a", "spec: {selector: all()}", true)]
-    fn a_plugins_policy_makes_the_decision_unknown(#[case] kind: &str, #[case] namespace: &str, #[case] spec: &str, #[case] selects: bool) {
-        for (beside, otherwise) in [(String::new(), "open"), (standard(""), "denied"), (standard("{}"), "allowed")] {
-            let policies = beside + &policy("plugin.example.org", kind, namespace, spec);
-            assert_eq!(decision(&policies), if selects { "unknown" } else { otherwise });
-        }
+    #[case("{port: '6379'}", "plugin")]
+    #[case("{port: '6379'}, {port: '53', protocol: UDP}", "unknown")]
+    fn a_plugins_egress_policy_must_allow_dns_too(#[case] ports: &str, #[case] expected: &str) {
+        let own = policy(CILIUM[0], CILIUM[1], CILIUM[2], &format!("spec: {{egress: [{{toPorts: [{{ports: [{ports}]}}]}}]}}"));
+        assert_eq!(decision(&own, Direction::Egress), expected);
     }
 }

@@ -47,6 +47,6 @@ fn separating<'a>(facts: &Facts<'a>, server: &Server) -> Option<&'a Object> {
     let pod = Pod::of(facts.set, &workload);
     match decide(facts.set, Direction::Ingress, &pod, &pod, server.port) {
         Decision::Denied(policy) => Some(policy),
-        Decision::Open | Decision::Allowed | Decision::Unknown(_) => None,
+        Decision::Open | Decision::Allowed | Decision::LeftToPlugin(_) | Decision::Unknown(_) => None,
     }
 }

@@ -61,8 +61,10 @@ fn not_yet_reported(predictions: &[Finding], known: &[Finding], is_of_guarantee:
         let mut as_severe = known.iter().filter(|other| other.severity >= predicted.severity);
         as_severe.any(|other| other.has_cause_of(predicted) || is_alone && is_of_guarantee(other) && other.place == predicted.place)
     };
-    // What the files leave open, the scenarios have tried.
-    predictions.iter().filter(|predicted| predicted.severity != Severity::Untested && !is_known(predicted)).cloned().collect()
+    // What the files leave open, the scenarios have tried. But none enforces the policy of a network plugin.
+    let was_tried =
+        |predicted: &Finding| predicted.severity == Severity::Untested && rules::category(&predicted.id) != rules::Category::Client;
+    predictions.iter().filter(|predicted| !was_tried(predicted) && !is_known(predicted)).cloned().collect()
 }
 
 #[cfg(test)]

@@ -44,6 +44,30 @@ fn a_client_that_a_cilium_policy_may_admit_is_not_called_blocked() {
 }
 
 #[test]
+fn a_calico_policy_for_other_pods_hides_no_blocked_client() {
+    let calico = "apiVersion: projectcalico.org/v3\nkind: NetworkPolicy\nmetadata: {name: db}\n\
+        spec: {selector: app == 'db', ingress: [{action: Allow}]}\n";
+    let repository = Repository::of(&[("k8s/shop.yaml", SHOP), ("k8s/deny.yaml", DENY_ALL), ("k8s/db.yaml", calico)]);
+    repository.run("check .").is(1, &["error[client-blocked]"]);
+}
+
+#[test]
+fn no_command_passes_a_client_that_a_cilium_policy_may_block() {
+    let feature = "Feature: F\n@SHOP-1\nRule: R\nScenario: s\nGiven Redis runs\nThen Redis is ready within 60 seconds\n";
+    let repository = Repository::of(&[("k8s/shop.yaml", SHOP), ("k8s/allow.yaml", CILIUM)]);
+    repository.commit();
+    repository.write(&[("k8s/allow.yaml", &CILIUM.replace("[{}]", "[{matchLabels: {io.cilium.k8s.policy.serviceaccount: api}}]"))]);
+    repository.commit();
+    for command in ["check .", "verify . --event container-killed", "gate --base HEAD~1 --event container-killed"] {
+        repository.run(command).is(4, &["CiliumNetworkPolicy"]);
+    }
+    repository.write(&[("redis-conformance.yaml", "systems: {shop: {features: f.feature, manifests: k8s}}\n"), ("f.feature", feature)]);
+    repository.run("verify shop").is(4, &["client-blocked"]);
+    repository.write(&[("plain.yaml", CILIUM)]);
+    repository.run("verify shop --with plain.yaml").passes();
+}
+
+#[test]
 fn a_step_about_policies_is_not_tested_beside_a_cilium_policy() {
     let feature = "Feature: F\n@SHOP-1\nRule: R\nScenario: s\nGiven Redis runs\nThen only the workloads that use Redis reach it\n";
     let repository = Repository::of(&[
