@@ -1,11 +1,18 @@
 //! The features on the local target, and their mutants, by the program as a user runs it.
 
-use crate::{alone, documents::run, report};
+use crate::{alone, documents, documents::run, report};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use std::{
     path::{Path, PathBuf},
     process::Command,
 };
+
+#[test]
+#[ignore = "slow: runs all documents"]
+fn the_documents_give_only_the_expected_warnings() {
+    let _alone = alone();
+    documents::have_one_warning_on("local");
+}
 
 #[test]
 #[ignore = "slow: runs a whole system"]

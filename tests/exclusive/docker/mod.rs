@@ -11,7 +11,7 @@ mod mcp;
 #[path = "../../support/workers.rs"]
 mod workers;
 
-use crate::{alone, report};
+use crate::{alone, documents, report};
 use redis_conformance::wait::{Look, TimedOut, Until};
 use std::{
     fs,
@@ -100,6 +100,15 @@ fn container_with_redis() -> String {
 
 fn told(output: &Output) -> String {
     format!("{:?}\n{}{}", output.status, String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+}
+
+#[test]
+#[ignore = "slow: runs in Docker"]
+fn in_docker_the_documents_give_the_same_warnings_and_leave_nothing() {
+    let _alone = ready();
+    let before = left();
+    documents::have_one_warning_on("docker");
+    assert_eq!(left(), before, "something of ours stays in Docker");
 }
 
 #[test]
