@@ -2,7 +2,6 @@
 
 pub mod login;
 pub mod mcp;
-mod named_files;
 mod schema;
 mod systems;
 
@@ -18,7 +17,6 @@ use crate::{
     targets::image_store::{ImageError, Registries},
 };
 use bytesize::ByteSize;
-pub(crate) use named_files::paths_of_command;
 pub(crate) use schema::schema;
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -2,6 +2,7 @@
 
 pub(crate) mod case;
 pub(crate) mod monitoring;
+pub(crate) mod named_files;
 pub(crate) mod problem;
 pub(crate) mod protocol;
 pub(crate) mod run;

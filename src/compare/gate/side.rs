@@ -3,7 +3,7 @@
 use super::{diff::Diff, digest::digest, request::Request, version::Version};
 use crate::{
     base::{root::Under as _, trust::Trust},
-    config_file::{Config, paths_of_command},
+    config_file::Config,
     manifest::{
         Listed, LoadOptions, ManifestError, ManifestSet, Object, Releases,
         inputs::{InputGraph, Inputs},
@@ -11,7 +11,7 @@ use crate::{
         mentions_redis, neighbourhood, normal,
     },
     plan::spec::{Property, System},
-    scenario::{case::Subject, problem::Problem, runbook::Document, selection::Selection},
+    scenario::{case::Subject, named_files::paths_of_command, problem::Problem, runbook::Document, selection::Selection},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,9 @@
 //! Finds the files of the repository that the steps of a system name.
 
-use super::Config;
-use crate::plan::spec::{Document, Property};
+use crate::{
+    config_file::Config,
+    plan::spec::{Document, Property},
+};
 use std::{collections::BTreeSet, path::PathBuf};
 
 impl Config {
