@@ -2,9 +2,14 @@
 
 use crate::{
     config_file::Config,
-    plan::spec::{Document, Property},
+    plan::spec::{Document, Property, has_function},
+    scenario::steps::phrase::files_read_by,
 };
-use std::{collections::BTreeSet, path::PathBuf};
+use cucumber::gherkin::Step;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 impl Config {
     /// They may not exist. Only a system of the config file has any, and a run reports its broken features.
@@ -13,12 +18,17 @@ impl Config {
         let (documents, _) = Document::read_all_with_remarks(&system.features, &self.root_of_paths).unwrap_or_default();
         let root = self.root();
         let scenarios = documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios);
-        let steps = scenarios.flat_map(|scenario| &scenario.steps);
-        let commands = steps.clone().filter_map(|step| Property::RunsLocalCommand.first_argument(step));
-        let of_commands = commands.flat_map(paths_of_command).map(|path| root.join(path)).filter(|path| path.is_file());
-        let texts = steps.flat_map(|step| step.docstring.iter().chain([&step.value]));
-        texts.flat_map(|text| paths_from_root(text)).map(|path| root.join(path)).chain(of_commands).collect()
+        scenarios.flat_map(|scenario| &scenario.steps).flat_map(|step| of_step(step, &root)).collect()
     }
+}
+
+fn of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<PathBuf> = files_read_by(step).into_iter().map(|name| root.join(name)).collect();
+    files.extend(step.docstring.iter().chain([&step.value]).flat_map(|text| paths_from_root(text)).map(|path| root.join(path)));
+    // A team's step in Rust declares nothing. Like a command, it may read any file that it names.
+    let command = if has_function(step) { Property::RunsLocalCommand.first_argument(step) } else { Some(step.value.as_str()) };
+    files.extend(command.into_iter().flat_map(paths_of_command).map(|path| root.join(path)).filter(|path| path.is_file()));
+    files
 }
 
 /// What may be a path in a command. Each begins behind its last `..`, `.` or variable.
@@ -33,15 +43,23 @@ pub(crate) fn paths_of_command(command: &str) -> BTreeSet<PathBuf> {
 }
 
 fn paths_from_root(text: &str) -> impl Iterator<Item = &str> {
-    let quoted = text.split("the file \"").skip(1).filter_map(|rest| rest.split('"').next());
     let of_shell = text.split("REPOSITORY_ROOT").skip(1).filter_map(|rest| rest.trim_start_matches(['}', '"']).strip_prefix('/'));
-    let of_shell = of_shell.filter_map(|rest| rest.split(|letter: char| letter.is_whitespace() || "\"';|&)<>".contains(letter)).next());
-    quoted.chain(of_shell)
+    of_shell.filter_map(|rest| rest.split(|letter: char| letter.is_whitespace() || "\"';|&)<>".contains(letter)).next())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[rstest::rstest]
+    #[case("Then the file \"Cargo.toml\" is absent", true)]
+    #[case("Then the field '/a' of the file 'Cargo.toml' is 1", true)]
+    #[case::in_rust("Then our linter accepts \"Cargo.toml\"", true)]
+    #[case::words_in_an_argument("Then the answer is 'the file \"Cargo.toml\"'", false)]
+    fn a_file_is_found_by_the_parameter_and_not_by_words(#[case] step: &str, #[case] is_named: bool) {
+        let case = crate::scenario::case::Case::sample("a", &[]).with_steps(&[step]);
+        assert_eq!(of_step(&case.scenario.steps[0], Path::new("")), Vec::from_iter(is_named.then(|| PathBuf::from("Cargo.toml"))));
+    }
 
     proptest::proptest! {
         #![proptest_config(crate::seeded(64))]
@@ -49,7 +67,7 @@ mod tests {
         #[test]
         fn a_path_from_the_root_is_found_however_it_is_quoted(
             path in "[a-zé]{1,5}(/[a-z.]{1,5})?",
-            form in proptest::sample::select(&["sh $REPOSITORY_ROOT/§; ls", "cat \"${REPOSITORY_ROOT}/§\"", "\"$REPOSITORY_ROOT\"/§ -v", "the file \"§\" is \"a\""][..]),
+            form in proptest::sample::select(&["sh $REPOSITORY_ROOT/§; ls", "cat \"${REPOSITORY_ROOT}/§\"", "\"$REPOSITORY_ROOT\"/§ -v"][..]),
         ) {
             let text = form.replace('§', &path);
             assert_eq!(paths_from_root(&text).collect::<Vec<_>>(), [path.as_str()]);

@@ -26,7 +26,7 @@ pub use expansion::StepList;
 pub(crate) use expansion::{Line, expand};
 pub(crate) use intent::as_meant;
 pub(crate) use markdown::{Markdown, Section};
-pub(crate) use properties::{Declaration, Property, Wording, declare};
+pub(crate) use properties::{Declaration, Property, Wording, declare, has_function};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},

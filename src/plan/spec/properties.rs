@@ -116,7 +116,7 @@ fn wordings_by_property() -> BTreeMap<Property, Vec<&'static Wording>> {
 }
 
 /// Whether a built-in function has this step's keyword and text.
-pub(super) fn has_function(step: &Step) -> bool {
+pub(crate) fn has_function(step: &Step) -> bool {
     inventory::iter::<Wording>.into_iter().any(|wording| wording.keyword == step.ty && wording.pattern.is_match(&step.value))
 }
 

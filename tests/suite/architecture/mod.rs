@@ -4,6 +4,7 @@ mod imports;
 mod main_path;
 mod names;
 mod systems;
+mod wording;
 
 use crate::support;
 use std::{

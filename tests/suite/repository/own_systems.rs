@@ -120,6 +120,7 @@ fn the_schema_is_current() {
 
 #[rstest]
 #[case::a_file("the file \"notes.txt\" contains \"kept\"", "echo gone > notes.txt")]
+#[case::in_single_quotes("the file 'notes.txt' contains 'kept'", "echo gone > notes.txt")]
 #[case::an_object_that_redis_does_not_need("the object \"ConfigMap/notes\" is present", "rm chart/templates/notes.yaml")]
 fn gate_sees_a_change_to_what_a_step_reads(#[case] check: &str, #[case] change: &str) {
     let repository = shop(CHART, &format!("Given the manifests\nThen {check}"));

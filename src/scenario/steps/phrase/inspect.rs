@@ -11,17 +11,26 @@ use crate::{
 };
 use cucumber::gherkin::Step;
 
-/// The kinds of object that the form of a parameter can name, each by the word before its `{string}`.
-const NAMED_IN_FORMS: [&str; 5] = ["Service", "workload", "Redis", "object", "file"];
+/// The kind and the name of each object that a form of a parameter names, such as the addressee of a request.
+fn named_in_forms(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
+    let function = Function::with_attributes().find(|function| function.matches(step));
+    let expression = function.map(|function| readable(function.pattern.as_str())).unwrap_or_default();
+    let strings = GRAMMAR.strings_in_forms(&expression, &step.value)?;
+    Ok(strings.into_iter().filter_map(|(kind, name)| Some((kind?, name))).collect())
+}
+
+/// The files that a built-in step reads, or expects to be absent.
+pub(crate) fn files_read_by(step: &Step) -> Vec<String> {
+    // A step with a wrong parameter never runs.
+    named_in_forms(step).unwrap_or_default().into_iter().filter(|(kind, _)| *kind == "file").map(|(_, name)| name).collect()
+}
 
 /// The kind and the name of each object that the step needs.
 ///
 /// # Errors
 /// What is wrong with a parameter, and what to write instead.
 pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
-    let expression =
-        Function::with_attributes().find(|function| function.matches(step)).map(|function| readable(function.pattern.as_str()));
-    let strings = GRAMMAR.strings_in_forms(&expression.unwrap_or_default(), &step.value)?;
+    let in_forms = named_in_forms(step)?;
     if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
         unescaped(line).parse::<Command>()?;
     }
@@ -36,11 +45,7 @@ pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String
             return Err(format!("there is no rule {name}; `redis-conformance explain` lists all rules"));
         }
     }
-    for (before, name) in strings {
-        let word = before.trim_end().rsplit(' ').next().unwrap_or_default();
-        let is_optional = may_be_absent && ["object", "file"].contains(&word);
-        named.extend(NAMED_IN_FORMS.into_iter().find(|kind| *kind == word && !is_optional).map(|kind| (kind, name)));
-    }
+    named.extend(in_forms.into_iter().filter(|(kind, _)| !(may_be_absent && ["object", "file"].contains(kind))));
     Ok(named)
 }
 
@@ -75,11 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_and_the_forms_are_worded_as_they_are_read() {
+    fn the_check_is_worded_as_it_is_read() {
         assert!(Function::with_attributes().any(|function| readable(function.pattern.as_str()) == Check::EXPRESSION));
-        for kind in NAMED_IN_FORMS {
-            let words = format!("{kind} {{string}}");
-            assert!(GRAMMAR.0.iter().flat_map(|parameter| parameter.forms).any(|form| form.ends_with(&words)), "no form has: {words}");
-        }
     }
 }

@@ -14,6 +14,8 @@ pub(crate) struct Type {
     pub(crate) name: &'static str,
     /// Cucumber expressions; an empty one makes the parameter optional. A type without forms has a `pattern`.
     pub(crate) forms: &'static [&'static str],
+    /// The forms whose string names something, each with its kind, such as `Service`.
+    pub(super) named: &'static [(&'static str, &'static str)],
     pub(super) pattern: &'static str,
     /// Says what is wrong with a text that matches.
     pub(super) validate: fn(&str) -> Result<(), String>,
@@ -67,23 +69,24 @@ impl Grammar {
         self.arguments(form, text).map(|arguments| Arguments(arguments.into_iter()))
     }
 
-    /// Each `{string}` within the form of a parameter, with the words before it. Fails if any parameter of the text is not valid.
-    pub(crate) fn strings_in_forms(self, expression: &str, text: &str) -> Result<Vec<(String, String)>, String> {
-        self.strings(expression, text, false)
-    }
-
-    fn strings(self, expression: &str, text: &str, is_form: bool) -> Result<Vec<(String, String)>, String> {
+    /// Each `{string}` within the form of a parameter, with the kind that it names. Fails if any parameter of the text is not valid.
+    pub(crate) fn strings_in_forms(self, expression: &str, text: &str) -> Result<Vec<(Option<&'static str>, String)>, String> {
         let mut found = Vec::new();
-        for ((before, name), argument) in pieces(expression).zip(self.arguments(expression, text).unwrap_or_default()) {
-            let Some(kind) = name.and_then(|name| self.find(name)) else { continue };
+        for (name, argument) in self.parameters(expression, text) {
+            let Some(kind) = self.find(name) else { continue };
             (kind.validate)(argument)?;
-            if kind.name == "string" && is_form {
-                found.push((before.to_owned(), unquoted(argument)));
-            } else if let Some(form) = kind.forms.iter().find(|form| self.arguments(form, argument).is_some()) {
-                found.extend(self.strings(form, argument, true)?);
-            }
+            let Some(form) = kind.forms.iter().find(|form| self.arguments(form, argument).is_some()) else { continue };
+            let named = kind.named.iter().find(|(naming, _)| naming == form).map(|(_, named)| *named);
+            let strings = self.parameters(form, argument).filter(|(name, _)| *name == "string");
+            found.extend(strings.map(|(_, string)| (named, unquoted(string))));
+            found.extend(self.strings_in_forms(form, argument)?);
         }
         Ok(found)
+    }
+
+    /// The type and the text of each parameter.
+    fn parameters<'t>(self, expression: &'t str, text: &'t str) -> impl Iterator<Item = (&'t str, &'t str)> {
+        pieces(expression).filter_map(|(_, name)| name).zip(self.arguments(expression, text).unwrap_or_default())
     }
 
     /// The expression with a form in place of each parameter that has forms. `choose` gets the parameter's number and its forms.

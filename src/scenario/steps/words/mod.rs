@@ -57,6 +57,7 @@ const fn plain<T: FromStr<Err: ToString>>(name: &'static str, pattern: &'static 
     Type {
         name,
         forms: &[],
+        named: &[],
         pattern,
         validate: |text| text.parse::<T>().map(drop).map_err(|error| format!("{text}: {}", error.to_string())),
     }
@@ -66,10 +67,17 @@ const fn plain<T: FromStr<Err: ToString>>(name: &'static str, pattern: &'static 
 pub(super) const STREAMS: run::Data = run::Data { kind: Kind::Streams, keys: &[(0, "stream:")] };
 
 /// Makes a type a parameter with these forms. `$next` yields the parameters within a form.
+/// `names "file"` behind a form says what its string names, for the dry run, `gate` and the start of applications.
 macro_rules! forms {
-    ($name:ident = $id:literal, $next:ident { $($form:literal => $value:expr,)* }) => {
+    ($name:ident = $id:literal, $next:ident { $($form:literal $(names $kind:literal)? => $value:expr,)* }) => {
         impl $name {
-            const TYPE: Type = Type { name: $id, forms: &[$($form),*], pattern: "", validate: |text| text.parse::<Self>().map(drop) };
+            const TYPE: Type = Type {
+                name: $id,
+                forms: &[$($form),*],
+                named: &[$($(($form, $kind),)?)*],
+                pattern: "",
+                validate: |text| text.parse::<Self>().map(drop),
+            };
         }
 
         impl Parameter for $name {
@@ -161,9 +169,9 @@ forms!(Addressee = "addressee", next {
     "each replica" => Self::EachReplica,
     "each Redis" => Self::EachRedis,
     "each Sentinel" => Self::EachSentinel,
-    "Redis {string}" => Self::Named(next.string()),
-    "the Service {string}" => Self::Service(next.string()),
-    "the workload {string}" => Self::Workload(next.string()),
+    "Redis {string}" names "Redis" => Self::Named(next.string()),
+    "the Service {string}" names "Service" => Self::Service(next.string()),
+    "the workload {string}" names "workload" => Self::Workload(next.string()),
 });
 
 /// How a connection differs from that of the deployment's own clients.
@@ -261,9 +269,9 @@ forms!(Subject = "subject", next {
     "the number of answers" => Self::Answers(Which::Number),
     "the setting {string} of {addressee}" => Self::Reading(Reading::Setting(next.string(), next.parse()?)),
     "the log of {addressee}" => Self::Reading(Reading::Log(next.parse()?)),
-    "the object {string}" => Self::Reading(Reading::Object(next.string())),
+    "the object {string}" names "object" => Self::Reading(Reading::Object(next.string())),
     "the Redis container" => Self::Reading(Reading::Container),
-    "the file {string}" => Self::Reading(Reading::File(next.string())),
+    "the file {string}" names "file" => Self::Reading(Reading::File(next.string())),
 });
 
 #[derive(Clone, Debug, PartialEq)]
