@@ -132,6 +132,16 @@ fn gate_sees_a_change_to_what_a_step_reads(#[case] check: &str, #[case] change: 
     repository.run("gate shop --base HEAD~1").is(1, &["SHOP-1"]);
 }
 
+#[rstest]
+#[case::chart(CHART)]
+#[case::compose(COMPOSE)]
+fn gate_reads_nothing_of_the_working_tree(#[case] keys: &str) {
+    let repository = shop(keys, &clients("Redis runs", 200));
+    repository.commit();
+    repository.shell("sed -i s/200/300/ ours.yaml compose.ours.yaml && git commit -qam more && git rm -qr .").passes();
+    repository.run("gate shop --base HEAD~1 --guarantee SHOP-1").is(1, &["SHOP-1", "300"]);
+}
+
 #[test]
 fn gate_tests_a_redis_that_only_a_variant_has() {
     let keys = "manifests: chart, values: small.yaml, variants: {large: {values: ours.yaml}}";
