@@ -233,7 +233,7 @@ impl Declared {
                             text.push_str(&json.to_string());
                         }
                         Values::File(file) => {
-                            text.push_str(&String::from_utf8_lossy(&meaning(&file.under(&self.root)).unwrap_or_default()))
+                            text.push_str(&String::from_utf8_lossy(&meaning(&file.under(&self.root)).unwrap_or_default()));
                         }
                         Values::OfChart(_) => {}
                     }
