@@ -238,7 +238,7 @@ fn predicted(connection: &Connection) -> Option<Draft> {
 
 fn observed(connection: &Connection, attempt: &Attempt, observation: &Observation) -> Option<Draft> {
     let dial = connection.dial.as_ref()?;
-    let worked = observation.is_upgrade()
+    let worked = connection.old_logins.iter().any(|old| old.user() == dial.login.user())
         || observation.connections.iter().any(|other| other.connection == attempt.connection && other.result == Reach::Works);
     let has_user = matches!(dial.login, Login::Given { user: Some(_), .. });
     let says = |words| attempt.reason.as_ref().is_some_and(|reason| reason.contains(words));
@@ -266,7 +266,10 @@ fn observed(connection: &Connection, attempt: &Attempt, observation: &Observatio
     let why = format!("{}{when}: {}", start(connection, "cannot use"), known.map_or(why, |fault| &fault.why));
     let explanation = Explanation { why, ..Explanation::default() }.at(known.map_or(&connection.place, |fault| &fault.place).clone());
     let seen = if attempt.result == Reach::NeedlessPassword { Source::inferred(NEEDLESS_PASSWORD[1]) } else { Source::Observed };
-    let explanation = explanation.quote(attempt.reason.as_deref()).fails(known.map_or(seen, |fault| fault.source.clone()));
+    // A change that gives a working client another user means that user to be sent.
+    let has_new_user = has_user && !worked && !connection.old_logins.is_empty();
+    let source = known.filter(|fault| !has_new_user || fault.kind != FaultKind::Login).map_or(seen, |fault| fault.source.clone());
+    let explanation = explanation.quote(attempt.reason.as_deref()).fails(source);
     Some(finding(connection, known.map(|fault| fault.kind).or(kind), explanation))
 }
 

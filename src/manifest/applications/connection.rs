@@ -68,6 +68,8 @@ pub(crate) struct Connection {
     pub(crate) is_assumed: bool,
     /// Set if it exists only between an upgrade and the next restart of that end.
     pub(crate) outdated: Option<Outdated>,
+    /// At an upgrade, the logins with which its clients reached a Redis before.
+    pub(crate) old_logins: Vec<Login>,
 }
 
 /// How a test client makes the same connection.
@@ -131,6 +133,7 @@ impl Connection {
             bundled: None,
             is_assumed: false,
             outdated: None,
+            old_logins: Vec::new(),
         }
     }
 

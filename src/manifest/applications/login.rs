@@ -36,6 +36,13 @@ pub(crate) enum Login {
     Ours,
 }
 
+impl Login {
+    /// Its ACL user, unless that is the default one.
+    pub(crate) fn user(&self) -> Option<&str> {
+        if let Self::Given { user, .. } = self { user.as_deref() } else { None }
+    }
+}
+
 /// The password is not shown.
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -168,7 +175,8 @@ pub(super) fn fault(network: &Network<'_>, login: &Login, configured: &Configure
         }
         (None, Some(_), ..) if network.user_makers().is_empty() => {
             let source = Source::written_if(!users.is_empty(), "its library sends the user name and nothing else creates that user");
-            fault("the manifests do not define its ACL user", configured.user, source)
+            let variable = configured.user.map(|setting| format!(" ({})", setting.name)).unwrap_or_default();
+            fault(&format!("the manifests do not define its ACL user{variable}"), configured.user, source)
         }
         _ if redis.server.config.setting("aclfile").is_some() => None,
         (None, Some(_), ..) => {

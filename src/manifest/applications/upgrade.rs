@@ -73,6 +73,10 @@ impl Applications {
     /// Those of the `new` set, with a further connection wherever one end may still have the `old` settings.
     pub(crate) fn of_upgrade(old: &ManifestSet, new: &ManifestSet) -> Self {
         let (before, mut after, running) = (Self::of_set(old), Self::of_set(new), not_restarted(old, new));
+        for connection in &mut after.connections {
+            let own = before.connections.iter().filter(|old| old.clients.iter().any(|client| connection.clients.contains(client)));
+            connection.old_logins = own.filter_map(Connection::sound_dial).map(|dial| dial.login.clone()).collect();
+        }
         let outdated = [after.of_old_clients(&before, &running), after.to_old_redis(&before, &running, [old, new])].concat();
         for connection in outdated {
             for redis in &connection.redis {

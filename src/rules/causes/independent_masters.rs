@@ -3,7 +3,11 @@
 use crate::{
     manifest::roles::Volume,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{observation::Observation, persistence::Storage, view::Topology},
+    survival::{
+        observation::Observation,
+        persistence::Storage,
+        view::{ProblemKind, Topology},
+    },
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -45,8 +49,23 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     Some(facts.warn(why).at(facts.object()?.place_of("/spec/replicas")).endangers_data())
 }
 
-/// Several masters wrote to the same files, and one of them lost its writes.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    split_by_upgrade(context).or_else(|| overwritten_files(context))
+}
+
+/// An upgrade made several masters of one. Clients that reach a new one miss their data.
+fn split_by_upgrade(context: &Context<'_>) -> Option<Explanation> {
+    let masters = context.observation.masters_split_by_upgrade().len();
+    let reached_another = context.shard().is_some_and(|shard| shard.read_back.as_ref().is_some_and(|read| read.pod != shard.pod));
+    if masters == 0 || !(reached_another || context.is(&[ProblemKind::SeveralMasters])) {
+        return None;
+    }
+    let why = format!("one master becomes {masters} independent masters, which do not replicate: a client may not find what it wrote");
+    Some(context.explain(why).at(context.facts.workload_field(context.server(), "/spec/replicas")).endangers_data())
+}
+
+/// Several masters wrote to the same files, and one of them lost its writes.
+fn overwritten_files(context: &Context<'_>) -> Option<Explanation> {
     let source = context.shard().filter(|shard| shard.persistence.storage == Storage::Claim)?.persistence.source.as_ref()?;
     let (facts, shards) = (context.facts, &context.observation.shards);
     let first = &shards.first().filter(|_| context.observation.topology == Topology::Independent)?.persistence;

@@ -10,7 +10,7 @@ mod tests;
 use super::{
     Event,
     events::Needs,
-    observation::{Fault, Observation, Shard, Upgrade},
+    observation::{Fault, Observation, Settling, Shard, Upgrade},
     persistence::Storage,
     result::{Checked, Failover, Fate, Severity, Symptom, SymptomKind},
     view::{Member, Problem, ProblemKind, Topology, View},
@@ -41,7 +41,7 @@ pub(crate) fn check(observation: &Observation) -> Checked {
     checked.surroundings(observation);
     if let (Some(event), Some(after), None) = (observation.event, &observation.after, &observation.skipped) {
         checked.elections(observation, event);
-        checked.recovery(observation, &after.problems);
+        checked.recovery(observation, &[after.problems.clone(), observation.problems_of_upgrade(after)].concat());
         checked.data(observation, event);
         checked.in_flight(observation, event);
         if let Some(capacity) = &observation.capacity {
@@ -133,13 +133,8 @@ impl Checked {
             let severity = if is_ours && before.view.masters().next().is_some() { Severity::Untested } else { Severity::Error };
             self.symptoms.push(Symptom { kind: SymptomKind::Unhealthy(problem.clone()), severity, text: problem.text.clone() });
         }
-        // A sidecar that crashes keeps its pod out of every Service.
-        let is_down =
-            |member: &Member| before.problems.iter().any(|problem| problem.kind == ProblemKind::Crash && problem.pod == member.pod);
-        for member in before.view.members.iter().filter(|member| member.answers() && member.blocked_sidecar.is_some() && !is_down(member)) {
-            if let Some(crash) = observation.crashes.iter().find(|crash| crash.pod == member.pod) {
-                self.report(SymptomKind::Unhealthy(Problem::of(ProblemKind::Crash, member, crash.text.clone())), true, crash.text.clone());
-            }
+        for (_, problem) in observation.crashed_sidecars(before) {
+            self.report(SymptomKind::Unhealthy(problem.clone()), true, problem.text);
         }
         if observation.formed_cluster {
             let severity = match &observation.failed_job {
@@ -259,6 +254,41 @@ impl Checked {
 }
 
 impl Observation {
+    /// A sidecar that crashes keeps its pod out of every Service.
+    fn crashed_sidecars<'s>(&self, settled: &'s Settling) -> Vec<(&'s Member, Problem)> {
+        let is_down =
+            |member: &Member| settled.problems.iter().any(|problem| problem.kind == ProblemKind::Crash && problem.pod == member.pod);
+        let mut all = Vec::new();
+        for member in settled.view.members.iter().filter(|member| member.answers() && member.blocked_sidecar.is_some() && !is_down(member))
+        {
+            let crash = self.crashes.iter().find(|crash| crash.pod == member.pod);
+            all.extend(crash.map(|crash| (member, Problem::of(ProblemKind::Crash, member, crash.text.clone()))));
+        }
+        all
+    }
+
+    /// What the new manifests of an upgrade start with and the old ones did not. Recovery alone takes that for their healthy state.
+    fn problems_of_upgrade(&self, after: &Settling) -> Vec<Problem> {
+        if !self.is_upgrade() {
+            return Vec::new();
+        }
+        let is_new = |member: &Member| self.before.view.members.iter().all(|old| old.blocked_sidecar != member.blocked_sidecar);
+        let crashes = self.crashed_sidecars(after).into_iter().filter(|(member, _)| is_new(member));
+        let mut problems: Vec<Problem> = crashes.map(|(_, problem)| problem).collect();
+        if let [.., last] = self.masters_split_by_upgrade()[..] {
+            problems.push(Problem::of(ProblemKind::SeveralMasters, last, format!("there are several masters: {}", after.view)));
+        }
+        problems
+    }
+
+    /// The independent masters that an upgrade has made of one; empty if it has not.
+    pub(crate) fn masters_split_by_upgrade(&self) -> Vec<&Member> {
+        let had_one = self.is_upgrade() && self.before.view.masters().count() == 1;
+        let after =
+            self.after.iter().filter(|after| had_one && after.problems.is_empty() && after.view.topology() == Topology::Independent);
+        after.flat_map(|after| after.view.masters()).map(|(member, _)| member).collect()
+    }
+
     /// Whether the manifests set out to replace a lost master.
     fn promises_failover(&self) -> bool {
         self.topology == Topology::Sentinel

@@ -27,6 +27,7 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
     for (old, new) in pair.redis() {
         let followed = Followed { pair, old, new, usage: pair.old.usage(old) };
         all.extend(followed.clients_that_leave());
+        all.extend(followed.clients_without_address());
         all.extend(followed.unpublished());
         // Only the services of its project know the names of a Compose service, and a run tries their connections.
         if pair.old.is_of_compose(old) {
@@ -192,6 +193,27 @@ impl Followed<'_> {
         };
         let of_data = self.connections().filter(|one| !one.setting.to_lowercase().contains("cache"));
         of_data.flat_map(|old| old.clients.iter().filter_map(|client| moved(old, client)).collect::<Vec<_>>()).collect()
+    }
+
+    /// The clients that stay, and whose settings lead to no Redis of these files any more. No run has a connection to try for them.
+    fn clients_without_address(&self) -> Vec<Loss> {
+        let state = self.pair.new.state;
+        let workloads: BTreeSet<String> = state.rendered.set.workloads().map(|workload| workload.object.subject()).collect();
+        let mut losses = Vec::new();
+        for old in self.connections().filter(|old| old.fault.as_ref().is_none_or(|fault| fault.kind.needs_event())) {
+            // `clients_that_leave` reports an address elsewhere if data stays behind.
+            let is_reported = self.severity_of_leaving().is_some() && !old.setting.to_lowercase().contains("cache");
+            let others = state.applications.connections.iter().filter(|new| !new.is_external || is_reported);
+            for client in old.clients.iter().filter(|client| workloads.contains(*client) && !old.doubtful.contains(*client)) {
+                if others.clone().any(|new| new.clients.contains(client)) {
+                    continue;
+                }
+                let text = format!("{client} reached Redis at {} ({}), and its settings no longer lead there.", old.address, old.setting);
+                let fix = "If it still needs this Redis, give it that address again.";
+                losses.push(self.loss(WAY_CLOSED, Severity::Warning, Some(old.place.clone()), text, fix));
+            }
+        }
+        losses
     }
 
     /// Network policies that admit fewer clients. A run tries those of the repository.
