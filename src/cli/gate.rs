@@ -3,7 +3,7 @@
 use super::{
     Arguments, Problem,
     applications::ApplicationFlags,
-    events,
+    events, limits,
     output::{print, print_error},
     progress::cancelled_by_signals,
     report_file::{ReportFile, among},
@@ -106,6 +106,7 @@ impl Gate {
             trust_change: self.trust_change,
             variables: &self.variables,
             progress: print_error,
+            check_config: limits::check,
         };
         gate::compare(request, &runtime, &cancel, compared)
     }

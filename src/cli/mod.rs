@@ -221,8 +221,11 @@ impl Arguments {
     }
 
     fn config(&self) -> Result<Config, Problem> {
-        let config =
+        let mut config =
             Config::find(self.config.as_deref(), Root::CURRENT).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        if let Command::Verify(verify) = &self.command {
+            verify.replace_features(&mut config);
+        }
         Ok(Config { built_ins: BUILT_INS, ..config })
     }
 }

@@ -133,7 +133,9 @@ impl Session {
         let subjects = self.wait_for(self.cancel.run_until_cancelled(Box::pin(selection.subjects(config, &spare))));
         self.subjects = subjects.ok_or_else(Problem::interrupted)??;
         for subject in &self.subjects.all {
-            if let Some(error) = hiding_definitions(&subject.system).map_err(anyhow::Error::from)?.into_iter().next() {
+            if let Some(error) =
+                hiding_definitions(&subject.system, subject.options.root()).map_err(anyhow::Error::from)?.into_iter().next()
+            {
                 return Err(anyhow::Error::from(error).into());
             }
             if let Err(error) = self.wait_for(subject.manifests())

@@ -123,6 +123,11 @@ impl Repository {
         Ok(names(&self.answer(&["diff", "--name-only", "--no-renames", "-z", from, to])?).map(path).collect())
     }
 
+    /// The files of this name that git knows, in any folder.
+    pub(crate) fn files_named(&self, name: &str) -> Result<Vec<PathBuf>, VersionError> {
+        Ok(names(&self.answer(&["ls-files", "-z", "--", &format!(":(glob)**/{name}")])?).map(path).collect())
+    }
+
     /// Whether nothing was ever committed.
     #[must_use]
     pub fn is_new(&self) -> bool {

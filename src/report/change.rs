@@ -4,6 +4,7 @@ use super::{
     Style,
     diagnostic::{self, references},
     json::{SCHEMA, exit, tool},
+    rule_edits,
     style::{Paint, harmless, inert, plural},
 };
 use crate::verdicts::{
@@ -19,6 +20,8 @@ const MARK: &str = "<!-- redis-conformance gate -->";
 
 const CHANGED: &str = "What changed for Redis";
 
+const RULES: &str = "What changed in the Rules";
+
 const TO_ACCEPT: &str = "If this is intended, add to the config file (redis-conformance.yaml) in the same change:";
 
 /// GitHub refuses a comment of more than 65,536 characters.
@@ -32,6 +35,8 @@ const LONGEST_HEADING: usize = 300;
 const WIDEST: usize = 40;
 /// So many rules are named of the findings that the base has too.
 const MOST_IDS: usize = 3;
+/// So many unchanged results are named.
+const MOST_NAMES: usize = 8;
 
 /// The two versions, and how a reader compares them again.
 #[derive(Clone, Debug, Default)]
@@ -62,6 +67,10 @@ pub(super) fn turned(all: &Changes, change: &Change) -> String {
     match change.turn {
         Turn::Unknown if change.is_loss() => "UNDECIDED".into(),
         Turn::Accepted if change.is_loss() => "ACCEPTED".into(),
+        Turn::Gone if change.is_of_guarantee() => "NO LONGER TESTED".into(),
+        Turn::Accepted if change.is_of_guarantee() && change.after.is_none() => "ACCEPTED; no longer tested".into(),
+        Turn::Worse if change.is_of_guarantee() && change.before.is_none() => format!("{after} (new)"),
+        Turn::Worse if change.is_of_guarantee() && !change.fate_got_worse() => format!("{after} in a new way"),
         Turn::Worse if change.after.is_none() => "no replica can take over any more".into(),
         Turn::Worse if change.after == Some(Found::Fate(Fate::NotTried)) => "NEW ERROR".into(),
         Turn::Accepted if change.after.is_none() => "ACCEPTED; no longer in the manifests".into(),
@@ -78,6 +87,7 @@ pub(super) fn turned(all: &Changes, change: &Change) -> String {
         Turn::New | Turn::NewAndBad => format!("{after} (new)"),
         Turn::AsBad => format!("{after}, as before"),
         Turn::Unknown if change.before.is_none() => format!("{after} (new)"),
+        Turn::Same if !is_unchanged(all, change) => format!("{after}, as edited"),
         Turn::Same => after,
         Turn::Worse | Turn::Better | Turn::Unknown if before == after => after,
         Turn::Worse | Turn::Better | Turn::Unknown => format!("{before} → {after}"),
@@ -119,9 +129,36 @@ fn rows(all: &Changes, shown: &[usize], changes: &[&Change], is_all: bool) -> Ve
     rows
 }
 
-/// What the target cannot test on either side passes the gate, without a green heading.
-fn is_fully_tested(changes: &Changes) -> bool {
-    changes.changes.iter().all(|change| !matches!(change.after, Some(Found::Standing(Standing::HoldsInPart | Standing::NotProven))))
+/// An edited Rule, a new one that is violated, and what neither side could test pass the gate without a green heading.
+fn is_green(changes: &Changes) -> bool {
+    let needs_a_look = |change: &Change| match change.after {
+        Some(Found::Standing(Standing::Violated)) => change.turn != Turn::AsBad,
+        Some(Found::Standing(standing)) => standing != Standing::Holds,
+        _ => false,
+    };
+    !changes.is_partial && changes.edited_rules().is_empty() && !changes.changes.iter().any(needs_a_look)
+}
+
+/// The lines for the results that did not change. Long lists are counted.
+fn unchanged(changes: &Changes, same: &[&Change]) -> Vec<String> {
+    let (untested, good): (Vec<&Change>, Vec<&Change>) = same.iter().copied().partition(|change| is_untested(change));
+    let mut lines = Vec::new();
+    for (label, all) in [("as good as before", good), ("not tested, as before", untested)] {
+        let Some(first) = all.first() else { continue };
+        let noun = if first.is_of_guarantee() { "guarantee" } else { "event" };
+        let names: Vec<String> = all.iter().map(|change| what(changes, change)).collect();
+        lines.push(format!("{label}: {}", if names.len() > MOST_NAMES { plural(names.len(), noun) } else { names.join(", ") }));
+    }
+    lines
+}
+
+/// Whether a result needs no row of its own. An edited Rule that holds may promise less than before.
+fn is_unchanged(changes: &Changes, change: &Change) -> bool {
+    change.turn == Turn::Same && !changes.edited_rules().contains(&change.subject.as_str())
+}
+
+fn is_untested(change: &Change) -> bool {
+    matches!(change.after, Some(Found::Standing(Standing::NotProven | Standing::Undecided | Standing::Broken)))
 }
 
 fn paint(turn: Turn) -> Paint {
@@ -191,9 +228,14 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
     let shown = changes.findings_to_show(compared.strict);
     out.extend(changed.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, CHANGED))));
     out.extend(changed.iter().map(|line| format!("  {}\n", harmless(line))));
+    out.extend(changes.rules.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, RULES))));
+    for rule in &changes.rules {
+        let _ = writeln!(out, "  {}", harmless(&rule_edits::heading(rule)));
+        out.extend(rule_edits::diff(rule).iter().map(|line| format!("    {}\n", harmless(line))));
+    }
     for (name, all) in subjects(changes) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&name)));
-        let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| change.turn == Turn::Same);
+        let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| is_unchanged(changes, change));
         let rows = rows(changes, &shown, &differs, same.is_empty());
         let width = rows.iter().map(|row| row.what.chars().count()).filter(|width| *width <= WIDEST).max().unwrap_or(0);
         for row in rows {
@@ -207,10 +249,8 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
             let gap = if row.what.chars().count() > width { "\n    " } else { "  " };
             let _ = writeln!(out, "  {:width$}{gap}{}", harmless(&row.what), style.paint(paint(row.turn), words));
         }
-        if !same.is_empty() {
-            let what: Vec<String> = same.iter().map(|change| harmless(&self::what(changes, change))).collect();
-            let what = if what.len() > 8 { format!("{} guarantees", what.len()) } else { what.join(", ") };
-            let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, format!("as good as before: {what}")));
+        for line in unchanged(changes, &same) {
+            let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, harmless(&line)));
         }
     }
     out.push_str(&diagnostic::all(&shown.iter().map(|index| changes.findings[*index].clone()).collect::<Vec<_>>(), style));
@@ -227,7 +267,7 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
     }
     out.extend(accept_lines(compared).map(|lines| format!("\n{TO_ACCEPT}\n{lines}")));
     let ending = changes.exit(compared.strict);
-    let paint = super::terminal::paint_of(ending.exit, is_fully_tested(changes));
+    let paint = super::terminal::paint_of(ending.exit, is_green(changes));
     let _ = writeln!(out, "\n{} compared with {}", harmless(&compared.head), harmless(&compared.base));
     let _ = writeln!(out, "{}", Ending { reason: harmless(&ending.reason), ..ending }.line(|words| style.paint(paint, words)));
     inert(&out)
@@ -238,7 +278,7 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
     let ending = changes.exit(compared.strict);
     let sign = match ending.exit {
-        Exit::Conformant if is_fully_tested(changes) => "✅",
+        Exit::Conformant if is_green(changes) => "✅",
         Exit::Violated => "❌",
         _ => "⚠️",
     };
@@ -247,6 +287,12 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     let Changes { changed, remarks, .. } = changes;
     out.extend(changed.first().map(|_| format!("\n**{CHANGED}**\n\n")));
     out.extend(changed.iter().map(|line| format!("* {}\n", plain(line))));
+    out.extend(changes.rules.first().map(|_| format!("\n**{RULES}**\n\n")));
+    for rule in &changes.rules {
+        let _ = writeln!(out, "* {}", plain(&rule_edits::heading(rule)));
+        let diff: Vec<String> = rule_edits::diff(rule).iter().map(|line| fenced(line)).collect();
+        out.extend(diff.first().map(|_| format!("  ```diff\n  {}\n  ```\n", diff.join("\n  "))));
+    }
     if changes.error.is_some() {
         let _ = writeln!(out, "\nThe change was not tested: {}", plain(&ending.reason));
     }
@@ -256,12 +302,12 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         }
     }
     let shown = changes.findings_to_show(compared.strict);
-    let differs: Vec<&Change> = changes.changes.iter().filter(|change| change.turn != Turn::Same).collect();
+    let differs: Vec<&Change> = changes.changes.iter().filter(|change| !is_unchanged(changes, change)).collect();
     if !differs.is_empty() {
         out.push_str("\n| Redis or document | | before → after | why |\n|---|---|---|---|\n");
     }
     for (name, all) in subjects(changes) {
-        let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| change.turn == Turn::Same);
+        let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| is_unchanged(changes, change));
         for (index, row) in rows(changes, &shown, &differs, same.is_empty()).into_iter().enumerate() {
             let name = if index == 0 { plain(&name) } else { String::new() };
             let words = plain(&row.words);
@@ -275,7 +321,12 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         out.push_str("\n</details>\n");
     }
     out.extend(old_findings(changes, &shown).map(|line| format!("\n{}\n", plain(&line))));
-    let same = changes.turned(&[Turn::Same]).count();
+    let all_same = changes.changes.iter().filter(|change| is_unchanged(changes, change));
+    let untested = all_same.clone().filter(|change| is_untested(change)).count();
+    if untested > 0 {
+        let _ = writeln!(out, "\nNot tested, as before: {}.", plural(untested, "guarantee"));
+    }
+    let same = all_same.count() - untested;
     if same > 0 {
         let _ = writeln!(out, "\nAs good as before: {same} {}.", if same == 1 { "other result" } else { "other results" });
     }
@@ -319,6 +370,7 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
         "strict": compared.strict,
         "exit": exit(&changes.exit(compared.strict)),
         "changed": changed,
+        "rules": changes.rules,
         "changes": changes.changes,
         "findings": changes.findings,
         "undecided": changes.undecided,

@@ -26,6 +26,7 @@ mod progress;
 mod pulls;
 mod recording;
 mod remarks;
+mod rule_edits;
 mod shared;
 mod style;
 mod survival;

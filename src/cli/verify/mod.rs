@@ -157,6 +157,13 @@ impl Verify {
         if let Some(Request::Compare(comparison)) = &self.request { comparison.clone() } else { self.released.comparison() }
     }
 
+    /// Gives systems the features that a comparison asks for.
+    pub(super) fn replace_features(&self, config: &mut Config) {
+        for (name, features) in self.comparison().features {
+            config.systems.own.entry(name).and_modify(|system| system.features = features);
+        }
+    }
+
     /// What is tested, with the manifests of `--from`.
     fn what(&self, config: &Config) -> What {
         let mut what = if self.is_cargo_test() { self.what.or_configured(config) } else { self.what.or_here(config) };
@@ -289,9 +296,11 @@ impl Verify {
     async fn cases(&self, subjects: &Subjects, config: &Config) -> Vec<Case> {
         let selection = self.what.selection();
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
+        let only = self.comparison().scenarios;
         let cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
             self.takes_scenario(guarantee, scenario, config)
                 && selection.takes(guarantee)
+                && only.as_ref().is_none_or(|only| only.contains(&scenario.fingerprint()))
                 && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
         });
         let mut possible = Vec::new();

@@ -27,6 +27,7 @@ pub(super) async fn add_variants(
     sides: &mut [Side<'_>; 2],
     diff: &Diff,
     sets: &mut Vec<Set>,
+    of_systems: &[Set],
     read: &mut BTreeSet<PathBuf>,
 ) -> Result<(), Problem> {
     let charts =
@@ -35,7 +36,7 @@ pub(super) async fn add_variants(
     for (name, chart) in &charts {
         let files = &sides[1].inputs[name].files;
         let is_rendered = sides.iter().all(|side| matches!(side.rendered.get(name), Some(Ok(_))));
-        let is_tested = sets.iter().any(|set| set.differs() && files.is_subset(&set.sources));
+        let is_tested = sets.iter().chain(of_systems).any(|set| set.rules.is_none() && set.differs() && files.is_subset(&set.sources));
         if let Some(set) = sets.iter_mut().find(|set| set.name == name.trim_start_matches("./"))
             && is_rendered
             && !is_tested

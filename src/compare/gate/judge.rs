@@ -1,6 +1,14 @@
 //! Runs the sets that differ, repeats what may be a race, and applies what the change accepts.
 
-use super::{loss::Loss, request::Request, set::Set, tried::Runs, uses::Uses, version::Version};
+use super::{
+    loss::Loss,
+    request::Request,
+    rules::Rules,
+    set::Set,
+    tried::{Runs, Tried},
+    uses::Uses,
+    version::Version,
+};
 use crate::{
     config_file::Config,
     manifest::{
@@ -16,12 +24,12 @@ use crate::{
     survival::{Event, Fate, run::unmet_need},
     verdicts::{
         Outcome, Reported, Standing, Verdict,
-        change::{Change, Changes, Found, Turn},
+        change::{Change, Changes, Found, GuaranteeRuns, Turn},
         finding::{Finding, Severity},
         rule_ids::{WAY_CLOSED, WORKLOAD_NOT_RESTARTED},
     },
 };
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A fair coin on both sides looks worse three times in a row once in 64 changes.
 const REPEATS: usize = 2;
@@ -30,29 +38,40 @@ const REPEATS: usize = 2;
 pub(super) async fn judge(
     versions: &[Version; 2],
     configs: &[Config; 2],
-    sets: Vec<Set>,
+    all: &[Set],
     asked: &Request<'_>,
     changes: &mut Changes,
 ) -> Result<(), Problem> {
     let is_stopped =
         |set: &Set| set.losses.iter().any(|loss| loss.stops_redis && reason(configs, &loss.finding.id, Some(&set.name)).is_none());
-    let (sets, without_run): (Vec<Set>, Vec<Set>) = sets.into_iter().partition(|set| set.has_other_content() && !is_stopped(set));
+    // `--guarantee` names Rules of a system, which its events are not.
+    let is_left_out = |set: &Set| !asked.what.guarantees.is_empty() && set.states.iter().flatten().any(|state| state.form.is_some());
+    let sets: Vec<&Set> = all.iter().filter(|set| set.needs_run() && !is_stopped(set) && !is_left_out(set)).collect();
+    let alters_redis = all.iter().any(Set::alters_redis);
     if !sets.is_empty() {
-        let names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
+        let mut names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
+        names.dedup();
         (asked.progress)(&format!("testing {} before and after the change", names.join(", ")));
     }
     let runs = Runs { versions, configs, asked, guarantees: &asked.what.guarantees, events: asked.events, is_repeat: false };
-    for (set, verdicts) in sets.iter().zip(runs.all(&sets).await?) {
-        add_remarks(set, &verdicts, changes);
-        compare(set, configs, verdicts, changes);
+    for (set, tried) in sets.iter().zip(runs.all(&sets).await?) {
+        add_remarks(set, &tried.results, changes);
+        add_untested_rules(set, &tried.results, asked, changes);
+        compare(set, configs, tried, alters_redis, changes);
+        if set.rules.is_some() {
+            continue;
+        }
         add_uses(set, configs, changes);
         if asked.events == [Choice::One(Event::Upgrade)] && changes.changes.iter().all(|change| change.system != set.name) {
             changes.undecided.push(format!("{} changed, and no upgrade could be tested on it; run gate without --event", set.name));
         }
     }
+    changes.add_removed_rules();
     changes.accept(|id, path| reason(configs, id, path));
     repeat_races(&runs, &sets, changes).await?;
-    sets.iter().chain(&without_run).for_each(|set| add_losses(set, configs, changes));
+    for set in all {
+        add_losses(set, configs, changes);
+    }
     let to_accept: Vec<&str> = changes.to_accept(false).into_iter().map(|(id, _)| id).collect();
     let stale = configs[1].accept.iter().filter(|entry| configs[0].accept.contains(entry) && to_accept.contains(&entry.finding.as_str()));
     let stale: Vec<String> =
@@ -63,13 +82,52 @@ pub(super) async fn judge(
 
 /// Why the change accepts an id for these manifests. An entry that the base already has was written for an earlier change.
 fn reason([old, new]: &[Config; 2], id: &str, manifests: Option<&str>) -> Option<String> {
-    let covers = |path: &Path| manifests.is_some_and(|name| normal(name.as_ref()).starts_with(normal(path)));
+    let covers = |path: &Path| manifests.is_some_and(|name| names_of(name, new).iter().any(|name| name.starts_with(normal(path))));
     let mut entries = new.accept.iter().filter(|entry| entry.finding == id && !old.accept.contains(entry));
     entries.find(|entry| entry.path.as_deref().is_none_or(covers)).map(|entry| entry.reason.clone())
 }
 
-fn compare(set: &Set, configs: &[Config; 2], results: [Results; 3], changes: &mut Changes) {
-    let [mut before, mut after, mut upgrade] = results.map(Results::into_verdict);
+/// A system and its manifests stand for each other in an entry of `accept`.
+fn names_of(set: &str, config: &Config) -> Vec<PathBuf> {
+    let own = normal(set.as_ref());
+    let mut names = vec![own.clone()];
+    for (system, source) in &config.systems.sources {
+        let mut paths = source.manifests.iter().map(|path| normal(path));
+        if system == set {
+            names.extend(paths);
+        } else if paths.any(|path| own.starts_with(path)) {
+            names.push(system.into());
+        }
+    }
+    names
+}
+
+/// Says which Rules of a system did not run. They block nothing if something else has tested the changed Redis.
+fn add_untested_rules(set: &Set, [_, after, _]: &[Results; 3], asked: &Request<'_>, changes: &mut Changes) {
+    if !set.has_guarantees() {
+        return;
+    }
+    let name = &set.name;
+    if !asked.events.is_empty() && asked.events.iter().all(|choice| matches!(choice, Choice::One(_))) {
+        changes.leave_out(format!("--event leaves out the Rules of {name}, except scenarios with the tag of such an event"));
+        return;
+    }
+    match set.rules.as_ref().map_or(0, Rules::draft_count) {
+        0 => {}
+        1 => changes.remarks.push(format!("{name} has 1 draft, which is not tested")),
+        count => changes.remarks.push(format!("{name} has {count} drafts, which are not tested")),
+    }
+    let runs_events = set.rules.is_some() && asked.what.guarantees.is_empty();
+    let has_no_verdict = after.scenarios.iter().all(|result| matches!(result.outcome, Outcome::Skipped { .. } | Outcome::Broken { .. }));
+    if set.alters_redis() && has_no_verdict && !runs_events {
+        changes.undecided.push(format!("{name} changed, and none of the selected guarantees could be tested"));
+    }
+}
+
+/// The first Rules of a system may fail, unless the change `alters_redis` and so may be the cause.
+fn compare(set: &Set, configs: &[Config; 2], tried: Tried, alters_redis: bool, changes: &mut Changes) {
+    let [mut before, mut after, mut upgrade] = tried.results.map(Results::into_verdict);
+    let mut replaced = tried.replaced.into_verdict();
     let followed = followed(set);
     rename(&mut before, &followed);
     for verdict in [&mut after, &mut upgrade] {
@@ -77,7 +135,12 @@ fn compare(set: &Set, configs: &[Config; 2], results: [Results; 3], changes: &mu
     }
     let unpromised = without_volume(set, configs, &followed);
     [&mut before, &mut after, &mut upgrade].into_iter().for_each(|verdict| excuse_losses(verdict, &unpromised));
-    changes.add(&set.name, &before, &after);
+    changes.add_events(&set.name, &before, &after);
+    if let Some(rules) = &set.rules {
+        rules.align(&mut before, &mut after, &mut replaced);
+    }
+    let new_must_hold = set.rules.is_some() && (set.states[0].is_some() || alters_redis);
+    changes.add_guarantees(&set.name, &GuaranteeRuns { before: &before, after: &after, replaced: &replaced, new_must_hold });
     changes.add_upgrade(&set.name, &before, &upgrade);
     let fails = |index: &usize| {
         let finding = &changes.findings[*index].finding;
@@ -201,9 +264,9 @@ fn add_uses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
 }
 
 /// Runs both versions again while only results that may be races block the change.
-async fn repeat_races(runs: &Runs<'_>, sets: &[Set], changes: &mut Changes) -> Result<(), Problem> {
+async fn repeat_races(runs: &Runs<'_>, sets: &[&Set], changes: &mut Changes) -> Result<(), Problem> {
     for _ in 0..REPEATS {
-        let races: Vec<Vec<usize>> = sets.iter().map(|set| changes.possible_races(&set.name, |subject| is_single(set, subject))).collect();
+        let races: Vec<Vec<usize>> = sets.iter().map(|set| possible_races(set, changes)).collect();
         if races.concat().len() < changes.turned(&[Turn::Worse]).count() {
             break;
         }
@@ -212,8 +275,8 @@ async fn repeat_races(runs: &Runs<'_>, sets: &[Set], changes: &mut Changes) -> R
             let (events, guarantees) = selection(races.iter().map(|index| &changes.changes[*index]));
             let repeat = Runs { events: &events, guarantees: &guarantees, is_repeat: true, ..*runs };
             let mut again = Changes::default();
-            for verdicts in repeat.all(std::slice::from_ref(set)).await? {
-                compare(set, runs.configs, verdicts, &mut again);
+            for tried in repeat.all(std::slice::from_ref(set)).await? {
+                compare(set, runs.configs, tried, sets.iter().any(|set| set.alters_redis()), &mut again);
             }
             changes.confirm(&races, &again);
         }
@@ -221,11 +284,18 @@ async fn repeat_races(runs: &Runs<'_>, sets: &[Set], changes: &mut Changes) -> R
     Ok(())
 }
 
+/// The guarantees and the events of a team's system are two sets of one name.
+fn possible_races(set: &Set, changes: &Changes) -> Vec<usize> {
+    let mut races = changes.possible_races(&set.name, |subject| is_single(set, subject));
+    races.retain(|index| if changes.changes[*index].is_of_guarantee() { set.has_guarantees() } else { set.rules.is_none() });
+    races
+}
+
 /// The events or the guarantees that give these results again. Neither, and so everything, if both are needed.
 fn selection<'c>(results: impl Iterator<Item = &'c Change>) -> (Vec<Choice>, Vec<String>) {
     let (mut events, mut guarantees) = (Vec::new(), Vec::new());
     for result in results {
-        match Event::from_words(&result.what) {
+        match Event::from_words(&result.what).filter(|_| !result.is_of_guarantee()) {
             // An upgrade is compared with a rollout of the base.
             Some(Event::Upgrade) => events.extend([Event::Upgrade, Event::Rollout].map(Choice::One)),
             Some(event) => events.push(Choice::One(event)),

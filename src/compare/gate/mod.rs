@@ -2,8 +2,10 @@
 
 mod applications;
 mod charts;
+mod configs;
 mod diff;
 mod digest;
+mod forms;
 mod gaps;
 mod judge;
 mod limits;
@@ -12,22 +14,26 @@ mod moved;
 mod past;
 mod provides;
 mod releases;
+mod repaired;
 mod request;
+mod rules;
 mod set;
 mod sets;
 mod side;
 mod state;
 mod stock;
 mod summary;
+mod systems;
 mod tried;
 mod unread;
 mod untrusted;
 mod uses;
+mod values;
 mod version;
 
 use crate::{
-    compare::versions::Repository, manifest::normal, report::Compared, scenario::problem::Problem, targets::local::node::Scratch,
-    verdicts::change::Changes,
+    compare::versions::Repository, config_file, manifest::normal, report::Compared, scenario::problem::Problem,
+    targets::local::node::Scratch, verdicts::change::Changes,
 };
 use anyhow::Context as _;
 pub(crate) use request::Request;
@@ -89,8 +95,9 @@ pub(crate) fn compare(
         (base.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), head)
     });
     let versions = [before?, after?];
-    applications::choose(&mut asked, &versions, &mut compared.changes)?;
-    test(&asked, runtime, cancel, versions, &changed, &mut compared.changes)
+    let config_files = repository.files_named(config_file::FILE).map_err(anyhow::Error::from)?;
+    let unused = configs::choose(&mut asked, &versions, &config_files, &changed, &mut compared.changes);
+    test(&mut asked, runtime, cancel, versions, &changed, &unused, &mut compared.changes)
 }
 
 /// The commits, and in the report their names as a reader knows them.
@@ -126,26 +133,30 @@ fn ends(asked: &Request<'_>, repository: &Repository, compared: &mut Compared) -
 }
 
 fn test(
-    asked: &Request<'_>,
+    asked: &mut Request<'_>,
     runtime: &Runtime,
     cancel: &CancellationToken,
     mut versions: [Version; 2],
     changed: &[PathBuf],
+    unused: &configs::Unused,
     changes: &mut Changes,
 ) -> Result<(), Problem> {
-    let configs = versions.each_ref().map(|version| asked.config(version.root()));
-    let [old, new] = configs;
-    let (old, new) = (old?, new?);
+    let configs = configs::read(asked, &versions, changes)?;
+    applications::choose(asked, &configs, changes)?;
+    let asked = &*asked;
     if !asked.trust_change {
-        untrusted::confine(&mut versions, asked, &old, asked.variables, changes)?;
+        untrusted::confine(&mut versions, asked, &configs[0], asked.variables, changes)?;
     }
     let rendering = Box::pin(sets::sets(asked, &mut versions, changed, changes));
     let sets = runtime.block_on(cancel.run_until_cancelled(rendering)).ok_or_else(Problem::interrupted)??;
     untrusted::hold_back_programs(&mut versions, changed, &sets, changes)?;
     let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
-    let configs = [old, new];
-    let judging = Box::pin(judge::judge(&versions, &configs, sets, asked, changes));
+    unused.report(&versions, changed, &sets, changes);
+    let judging = Box::pin(judge::judge(&versions, &configs, &sets, asked, changes));
     runtime.block_on(cancel.run_until_cancelled(judging)).ok_or_else(Problem::interrupted)??;
+    for set in &sets {
+        values::point_at_edits(set, &versions, changed, changes);
+    }
     changes.remarks.sort();
     changes.remarks.dedup();
     Ok(())

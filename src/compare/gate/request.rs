@@ -2,7 +2,7 @@
 
 use crate::{
     base::root::Root,
-    config_file::Config,
+    config_file::{Config, FILE},
     plan::built_in::BuiltIns,
     scenario::{
         problem::Problem,
@@ -25,6 +25,8 @@ pub(crate) struct Request<'a> {
     pub(crate) variables: &'a [String],
     /// Shows progress.
     pub(crate) progress: fn(&str),
+    /// Fails for a config file that can be read and that `verify` refuses.
+    pub(crate) check_config: fn(&Config) -> Result<(), Problem>,
 }
 
 impl Request<'_> {
@@ -33,9 +35,15 @@ impl Request<'_> {
         self.what.names_given().iter().any(|name| name.trim_start_matches("./") == set)
     }
 
+    /// It may not exist.
+    pub(super) fn config_file(&self) -> &Path {
+        self.config.as_deref().unwrap_or(Path::new(FILE))
+    }
+
     /// The config file of a version.
     pub(super) fn config(&self, root: &Root) -> Result<Config, Problem> {
         let config = Config::find(self.config.as_deref(), root).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        (self.check_config)(&config)?;
         Ok(Config { built_ins: self.built_ins, ..config })
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     gaps::Gap,
     loss::Loss,
+    rules::Rules,
     state::{State, claims},
 };
 use crate::manifest::ObjectKey;
@@ -24,6 +25,8 @@ pub(super) struct Set {
     pub(super) applies_others: bool,
     /// What the change takes away, even if the objects are equal.
     pub(super) losses: Vec<Loss>,
+    /// Only the guarantees of a team's system have them. Its events are other sets.
+    pub(super) rules: Option<Rules>,
 }
 
 impl Set {
@@ -52,8 +55,21 @@ impl Set {
         before != after
     }
 
+    pub(super) fn needs_run(&self) -> bool {
+        self.has_other_content() || self.rules.as_ref().is_some_and(|rules| !rules.changed_ids().is_empty())
+    }
+
+    /// Whether both versions have a Redis, and what it needs differs.
+    pub(super) fn alters_redis(&self) -> bool {
+        matches!(&self.states, [Some(old), Some(new)] if old.hashes != new.hashes)
+    }
+
+    pub(super) fn has_guarantees(&self) -> bool {
+        self.states.iter().flatten().any(|state| state.has_guarantees)
+    }
+
     pub(super) fn differs(&self) -> bool {
-        self.has_other_content() || !self.losses.is_empty()
+        self.needs_run() || !self.losses.is_empty()
     }
 
     /// The workloads that are evident caches in both versions, and whose claims or snapshots the change alters.

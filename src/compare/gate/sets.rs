@@ -3,14 +3,15 @@
 use super::{
     charts,
     diff::Diff,
+    forms,
     gaps::{self, Gap},
     moved::{pair_overlays, paired},
-    provides, releases,
+    provides, releases, repaired,
     request::Request,
     set::Set,
     side::Side,
     state::State,
-    summary, unread,
+    summary, systems, unread,
     version::Version,
 };
 use crate::{
@@ -48,24 +49,47 @@ pub(super) async fn sets(
         // Neither a path nor a system: the error is that of `verify`.
         sides[1].version.what(asked).only(name).names(&sides[1].config)?;
     }
+    systems::check_documents(&sides, changes)?;
+    let systems = systems::follow(&mut sides);
     releases::render(&mut sides, &diff).await?;
+    let mut of_systems = Vec::new();
+    for names in &systems {
+        let guarantees = systems::guarantees(&mut sides, names, &diff, changes).await?;
+        let forms = Box::pin(forms::of_system(&sides, names, &guarantees.sources)).await?;
+        of_systems.push(guarantees);
+        of_systems.extend(forms.into_iter().filter(|form| form.states.iter().any(Option::is_some)));
+    }
     let mut sets = Vec::new();
     for name in sides.iter().flat_map(|side| side.rendered.keys().cloned()).collect::<BTreeSet<_>>() {
-        sets.push(set(&mut sides, &name).await?);
+        if !systems.iter().flatten().flatten().any(|system| *system == name) {
+            sets.push(set(&mut sides, &name).await?);
+        } else if is_built_in(&sides[0], &name) {
+            changes.undecided.push(format!("the config file replaces the built-in guarantees of {name}; rename its system"));
+        }
     }
     let mut read = unread::read_files(&mut sides, &sets)?;
-    charts::add_variants(&mut sides, &diff, &mut sets, &mut read).await?;
+    read.extend(of_systems.iter().flat_map(|set| &set.sources).cloned());
+    charts::add_variants(&mut sides, &diff, &mut sets, &of_systems, &mut read).await?;
     let declares = sides[1].releases().any(|(_, releases)| !releases.declared.is_empty());
-    let empty = sets.iter().filter(|set| asked.names(&set.name) && !set.exists(0) && !set.exists(1) && !declares);
+    let empty = sets.iter().chain(&of_systems).filter(|set| asked.names(&set.name) && !set.exists(0) && !set.exists(1) && !declares);
     changes.undecided.extend(empty.map(|set| format!("{} has no Redis that could be tested", set.name)));
     let mut sets = paired(sets, &sides[0].version.folder, &mut changes.undecided);
     pair_overlays(&mut sets, &sides);
     // Files that are only grouped in another way, or that another deployment has taken over or left behind.
     sets.retain(|set| set.exists(0) == set.exists(1) || !set.is_unpaired || set.sources.iter().any(|file| diff.changes(file)));
+    for set in of_systems {
+        // The events of a system run once, under the name that they have without the config file.
+        if set.rules.is_some() || sets.iter().all(|known| known.contents() != set.contents()) {
+            sets.push(set);
+        }
+    }
+    repaired::treat_as_new(&mut sets, &sides, &diff, changes);
     provides::compare(&mut sets, &mut sides, &diff)?;
     for set in &sets {
         gaps::compare(&set.name, &set.gaps, &sides, changes);
-        changes.undecided.extend(unseen(set, &sets, &sides, &diff));
+        if set.rules.is_none() {
+            changes.undecided.extend(unseen(set, &sets, &sides, &diff));
+        }
     }
     unread::report(&sides, &diff, &read, changes);
     // These say what a run would leave out or read differently, so they also count if nothing runs.
@@ -81,6 +105,11 @@ pub(super) async fn sets(
     Ok(sets)
 }
 
+/// Whether this version tests a built-in system under the name.
+fn is_built_in(side: &Side<'_>, name: &str) -> bool {
+    side.config.built_ins.find(name).is_some() && side.rendered.contains_key(name) && !side.config.systems.own.contains_key(name)
+}
+
 /// What both versions have under a name.
 async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
     let mut set = Set { name: name.trim_start_matches("./").to_owned(), ..Set::default() };
@@ -94,8 +123,7 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
         set.applies_others |= side.survey.candidates.get(name).is_some_and(|candidate| candidate.kind == Kind::Kustomization)
             || rendered.subject.releases().is_some_and(|releases| !releases.declared.is_empty());
     }
-    set.is_unpaired =
-        sides.iter().any(|side| !side.rendered.contains_key(name)) && sides.iter().all(|side| !side.config.systems.own.contains_key(name));
+    set.is_unpaired = sides.iter().any(|side| !side.rendered.contains_key(name));
     let has_redis = set.states.iter().any(Option::is_some);
     for (index, side) in sides.iter_mut().enumerate() {
         if has_redis && is_out_of_sight(side, name) {
@@ -104,7 +132,7 @@ async fn set(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
         }
         let Some(Err(problem)) = side.rendered.get(name) else { continue };
         if set.states[0].is_some() {
-            return Err(Problem { exit: problem.exit, error: anyhow::anyhow!(side.version.describe(problem)) });
+            return Err(side.version.reworded(problem));
         }
         let candidate = side.survey.candidates.get(name);
         let shows_redis =
@@ -135,7 +163,7 @@ fn without_copies(mut sets: Vec<Set>) -> Vec<Set> {
         let is_below = (1..set.sources.len()).contains(&other.sources.len()) && other.sources.is_subset(&set.sources);
         is_below && other.contents() == set.contents() && set.losses.iter().all(|loss| other.losses.contains(loss))
     };
-    let is_copy = |set: &Set| set.differs() && sets.iter().any(|other| is_copy_of(set, other));
+    let is_copy = |set: &Set| set.rules.is_none() && set.differs() && sets.iter().any(|other| is_copy_of(set, other));
     let mut copies = sets.iter().map(is_copy).collect::<Vec<_>>().into_iter();
     sets.retain(|_| copies.next() == Some(false));
     sets

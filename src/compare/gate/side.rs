@@ -11,7 +11,13 @@ use crate::{
         mentions_redis, neighbourhood, normal,
     },
     plan::spec::{Property, System},
-    scenario::{case::Subject, named_files::paths_of_command, problem::Problem, runbook::Document, selection::Selection},
+    scenario::{
+        case::{Subject, Variant},
+        named_files::paths_of_command,
+        problem::Problem,
+        runbook::Document,
+        selection::Selection,
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +35,7 @@ pub(super) struct Side<'a> {
     pub(super) survey: Survey,
     pub(super) graph: InputGraph,
     /// The systems, and the user's paths and charts in which the inventory finds nothing.
-    named: Vec<String>,
+    named: BTreeSet<String>,
     /// Of each candidate and name, from the top of the repository.
     pub(super) inputs: BTreeMap<String, Inputs>,
     pub(super) rendered: BTreeMap<String, Result<Rendered, Problem>>,
@@ -56,28 +62,46 @@ impl<'a> Side<'a> {
         };
         let named: Vec<String> =
             given.iter().filter(is_named).chain(config.systems.own.keys().filter(|_| given.is_empty())).cloned().collect();
-        let roots_of = |name: &String| {
-            let mut roots = Vec::new();
-            for one in what.with_variants(name, &config) {
-                let paths = if one.manifests.is_empty() { vec![PathBuf::from(name)] } else { one.manifests.clone() };
-                roots.extend(Candidate::of_paths(&paths, &listing).roots(&listing).into_iter().chain(one.shared_files().cloned()));
-            }
-            roots
-        };
-        let roots = named.iter().map(|name| (name.clone(), roots_of(name)));
-        let roots: Vec<_> =
-            roots.chain(survey.candidates.iter().map(|(name, candidate)| (name.clone(), candidate.roots(&listing)))).collect();
+        let roots: Vec<_> = survey.candidates.iter().map(|(name, candidate)| (name.clone(), candidate.roots(&listing))).collect();
         let graph = InputGraph::within(&version.top, listing.clone());
-        let mut side = Self { version, asked, config, listing, survey, graph, named, inputs: BTreeMap::new(), rendered: BTreeMap::new() };
-        side.inputs = roots
-            .into_iter()
-            .map(|(name, roots)| {
-                let mut inputs = side.graph.inputs(&roots);
-                inputs.files.extend(side.config.named_files(&name).into_iter().filter(|file| file.is_file()));
-                (name, side.with_shared(inputs))
-            })
-            .collect();
+        let mut side = Self {
+            version,
+            asked,
+            config,
+            listing,
+            survey,
+            graph,
+            named: BTreeSet::new(),
+            inputs: BTreeMap::new(),
+            rendered: BTreeMap::new(),
+        };
+        for (name, roots) in roots {
+            side.add_inputs(&name, &roots);
+        }
+        for name in named {
+            side.select(&name);
+        }
         Ok(side)
+    }
+
+    /// Adds a system, or a path that is no candidate, to what is rendered.
+    pub(super) fn select(&mut self, name: &str) {
+        if !self.named.insert(name.to_owned()) {
+            return;
+        }
+        let mut roots = Vec::new();
+        for one in self.version.what(self.asked).with_variants(name, &self.config) {
+            let paths = if one.manifests.is_empty() { vec![PathBuf::from(name)] } else { one.manifests.clone() };
+            roots.extend(Candidate::of_paths(&paths, &self.listing).roots(&self.listing).into_iter().chain(one.shared_files().cloned()));
+        }
+        self.add_inputs(name, &roots);
+    }
+
+    fn add_inputs(&mut self, name: &str, roots: &[PathBuf]) {
+        let mut inputs = self.graph.inputs(roots);
+        inputs.files.extend(self.config.named_files(name).into_iter().filter(|file| file.is_file()));
+        let inputs = self.with_shared(inputs);
+        self.inputs.insert(name.to_owned(), inputs);
     }
 
     pub(super) fn inputs_of(&mut self, release: &Listed) -> Inputs {
@@ -135,7 +159,7 @@ impl<'a> Side<'a> {
     pub(super) fn settings(&self) -> String {
         let programs =
             self.config.images.iter().map(|(image, program)| (image, program.strip_prefix(&self.version.top_of_base).unwrap_or(program)));
-        digest((programs.collect::<Vec<_>>(), &self.config.uses, &self.config.systems.start))
+        digest((programs.collect::<Vec<_>>(), &self.config.uses))
     }
 
     /// Renders the named manifests and these candidates, with these of their releases.
@@ -170,11 +194,7 @@ impl<'a> Side<'a> {
             subject.take(&subject.system.manifests, loaded).await;
         }
         // What the base reaches is recorded now, before the change is rendered.
-        for variant in subject.parts.variants.values() {
-            if let Err(error) = variant.manifests().await {
-                tracing::debug!(%error, "the scenarios that use this variant report it");
-            }
-        }
+        variants_of(&subject).await;
         match subject.manifests().await {
             Ok(set) => Ok(Rendered { subject, set }),
             // The last object was taken out.
@@ -187,6 +207,24 @@ impl<'a> Side<'a> {
     pub(super) fn releases(&self) -> impl Iterator<Item = (&String, &Releases)> {
         self.rendered.iter().filter_map(|(name, rendered)| Some((name, rendered.as_ref().ok()?.subject.releases()?)))
     }
+}
+
+/// The variants of the config file, and the overlays that a team's steps name. The scenarios that use one report why it has no objects.
+pub(super) async fn variants_of(subject: &Subject) -> BTreeMap<String, Option<Arc<ManifestSet>>> {
+    let mut all = BTreeMap::new();
+    if !subject.config.systems.own.contains_key(&subject.system.name) {
+        return all;
+    }
+    let guarantees = subject.system.documents.iter().flat_map(|document| &document.guarantees);
+    let steps = guarantees.flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps);
+    let arguments: BTreeSet<&str> = steps.flat_map(|step| step.value.split(['"', '\''])).collect();
+    for name in subject.variant_names().into_iter().chain(["compose".to_owned()]) {
+        let is_used = subject.parts.variants.contains_key(&name) || arguments.contains(name.as_str());
+        if is_used && let Variant::Overlay(_, set) = subject.variant(&name).await {
+            all.insert(name, set.ok());
+        }
+    }
+    all
 }
 
 fn survey(version: &Version, paths: &[PathBuf], is_whole: bool, options: &LoadOptions) -> Result<Survey, ManifestError> {

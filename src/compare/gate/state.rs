@@ -2,7 +2,7 @@
 
 use super::{
     digest::digest,
-    side::{Rendered, Side},
+    side::{Rendered, Side, variants_of},
     version::Version,
 };
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
         pointer,
     },
     plan::spec::{Document, Guarantee, Scenario, System},
+    scenario::selection::Selection,
     survival::run::peers,
 };
 use std::{
@@ -44,6 +45,10 @@ pub(super) struct State {
     /// The further `--set` and `--values` of a variant of a chart.
     pub(super) switches: Vec<String>,
     pub(super) values: Option<PathBuf>,
+    /// How `verify` reads its paths, if they are those of a system or its variant.
+    pub(super) form: Option<Selection>,
+    /// `verify` takes it as a system, and not as a path.
+    pub(super) has_guarantees: bool,
     /// `verify` would mix it up with another set on the same command line.
     pub(super) runs_alone: bool,
     /// The hashes of what Redis needs, as an installation and as an upgrade applies it.
@@ -67,6 +72,7 @@ pub(super) struct State {
 #[derive(Hash)]
 struct CacheKey<'a> {
     content: &'a str,
+    features: &'a [String],
     fields: Vec<Vec<&'a String>>,
     connections: Vec<(&'a [String], &'a str)>,
     values: Option<Vec<Vec<(String, bool)>>>,
@@ -93,6 +99,14 @@ fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &V
     digest((name, version.portable(path), guarantees.iter().map(of_guarantee).collect::<Vec<_>>()))
 }
 
+/// A team's steps may use any object, the files that they name, and the workloads that may start.
+fn read_by_own_steps(Rendered { subject, set }: &Rendered, version: &Version) -> String {
+    let name = &subject.system.name;
+    let files = subject.config.named_files(name).into_iter().filter(|file| file.is_file() && subject.options.trust.admits_path(file));
+    let files: BTreeMap<_, _> = files.map(|file| (version.portable(&file).to_owned(), std::fs::read(&file).ok())).collect();
+    digest((set.hashes(), files, subject.config.systems.start.get(name), format!("{:?}", subject.config.mcp)))
+}
+
 impl State {
     /// `None` without a Redis that can run on the target.
     pub(super) async fn of(side: &Side<'_>, rendered: &Rendered, candidate: Option<&Candidate>) -> Option<Self> {
@@ -100,12 +114,13 @@ impl State {
         let (System { name, .. }, images, runs_operators) = (&subject.system, side.settings(), !side.asked.what.is_local);
         let roles = Roles::of(whole);
         let resources: Vec<_> = subject.untested().iter().filter(|_| runs_operators).filter_map(|one| one.resource(whole)).collect();
-        let mut variants = Vec::new();
-        for (name, variant) in &subject.parts.variants {
-            variants.push((name, variant.manifests().await.ok()));
-        }
+        let is_own_system = subject.config.systems.own.contains_key(name);
+        // With a candidate, only the events run on the manifests of a system.
+        let is_own = is_own_system && candidate.is_none();
+        let is_built_in = !is_own_system && candidate.is_none() && subject.config.built_ins.find(name).is_some();
+        let variants = if is_own { variants_of(subject).await } else { BTreeMap::new() };
         // One that cannot be read may have a Redis.
-        let is_in_variant = variants.iter().any(|(_, set)| set.as_ref().is_none_or(|set| !Roles::of(set).redis.is_empty()));
+        let is_in_variant = variants.values().any(|set| set.as_ref().is_none_or(|set| !Roles::of(set).redis.is_empty()));
         if roles.redis.is_empty() && resources.is_empty() && !is_in_variant {
             return None;
         }
@@ -125,20 +140,18 @@ impl State {
         let clients = Applications::of_set(&compared(whole)).fingerprint() + &subject.workers().await.fingerprint();
         // A policy may select a client by its version.
         let faults = applications.connections.iter().filter(|connection| connection.fault.is_some()).count();
-        // Guarantees are compared with their places in the feature: a change there runs them.
         let features: Vec<String> = subject.system.documents.iter().map(|document| digest_of_feature(document, side.version)).collect();
-        // A team's steps may read any object, and files.
-        let files = subject.config.named_files(name).into_iter().filter(|file| file.is_file() && subject.options.trust.admits_path(file));
-        let files: Vec<_> = files.map(|file| std::fs::read(file).ok()).collect();
-        let own = subject.config.systems.own.contains_key(name).then(|| (whole.hashes(), files));
+        let own = is_own.then(|| read_by_own_steps(rendered, side.version));
         let variants: Vec<_> = variants.iter().map(|(name, set)| (name, set.as_ref().map(|set| set.hashes()))).collect();
-        let surroundings = digest((features, images, clients, faults, own, variants));
+        // A team's features are compared scenario by scenario.
+        let surroundings = digest((is_built_in.then_some(&features), images, clients, faults, own, variants));
         let content = digest((&hashes, &surroundings));
         let lines = needed.set.objects.iter().flat_map(|object| object.places.values());
         let lines = lines.chain(applications.connections.iter().map(|one| &one.place));
         let lines = lines.chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
         let places = digest(CacheKey {
             content: &content,
+            features: if is_own_system && !is_own { &[] } else { &features },
             fields: needed.set.objects.iter().map(|object| object.places.keys().collect()).collect(),
             connections: applications.connections.iter().map(|one| (&one.clients[..], &*one.setting)).collect(),
             values: subject.releases().map(Releases::values),
@@ -162,6 +175,8 @@ impl State {
             with,
             switches: Vec::new(),
             values: None,
+            form: None,
+            has_guarantees: is_own || is_built_in,
             surroundings,
             hashes,
             content,
@@ -172,6 +187,11 @@ impl State {
             missing: needed.missing,
             needed: needed.set,
         })
+    }
+
+    /// The same as a form of a system, which `verify` reads by these flags.
+    pub(super) fn into_form(self, name: &str, flags: Selection) -> Self {
+        Self { name: name.to_owned(), form: Some(flags), runs_alone: true, ..self }
     }
 
     /// The arguments of `verify` that add its files and values.

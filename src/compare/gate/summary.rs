@@ -33,12 +33,14 @@ const COMPOSE_FIELDS: [(&str, &str); 14] = [
 
 /// The lines that reports begin with.
 pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Result<Vec<String>, Problem> {
-    let (redactor, sets) = (Redactor::default(), sets.iter().filter(|set| set.has_other_content()).collect::<Vec<_>>());
+    let (redactor, sets) =
+        (Redactor::default(), sets.iter().filter(|set| set.rules.is_none() && set.has_other_content()).collect::<Vec<_>>());
     for side in sides.iter().filter(|_| !sets.is_empty()) {
         side.releases().for_each(|(_, releases)| releases.teach_secrets(&redactor));
         let mut given = side.listing.charts.as_ref().clone();
         for state in sets.iter().flat_map(|set| &set.states[side.version.side]) {
             state.running.teach_secrets_under(&redactor, side.version.root());
+            state.rendered.subject.teach_secrets(&redactor);
             given.values.extend(state.values.clone());
         }
         given.teach_secrets(&redactor, side.version.root());

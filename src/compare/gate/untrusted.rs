@@ -3,7 +3,6 @@
 use super::{diff::reads, request::Request, set::Set, version::Version};
 use crate::{
     base::trust::{Confinement, REMEDY, Trust},
-    config_file,
     config_file::Config,
     manifest::embedded,
     scenario::problem::Problem,
@@ -37,8 +36,8 @@ pub(super) fn confine(
         })
         .rooted_at(&version.folder);
     }
-    let name = asked.config.clone().unwrap_or_else(|| config_file::FILE.into());
-    let files = versions.each_ref().map(|version| version.folder.join(&name));
+    let name = asked.config_file();
+    let files = versions.each_ref().map(|version| version.folder.join(name));
     if name.is_absolute() || !files.iter().any(|file| file.is_file()) {
         return Ok(());
     }

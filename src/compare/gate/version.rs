@@ -91,6 +91,16 @@ impl Version {
         self.trust.root()
     }
 
+    /// A path as an argument of `verify`. A folder may have the name of a system.
+    pub(super) fn as_path(&self, name: &str) -> String {
+        if self.folder.join(name).exists() && !name.contains('/') { format!("./{name}") } else { name.to_owned() }
+    }
+
+    /// The same problem with the text of [`Self::describe`].
+    pub(super) fn reworded(&self, problem: &Problem) -> Problem {
+        Problem { exit: problem.exit, error: anyhow::anyhow!(self.describe(problem)) }
+    }
+
     /// An error as a reader knows the files.
     pub(super) fn describe(&self, problem: &Problem) -> String {
         let text = format!("{:#}", problem.error);

@@ -6,6 +6,7 @@ mod coverage;
 pub(crate) mod definitions;
 mod expansion;
 mod files;
+mod fingerprint;
 mod intent;
 mod markdown;
 mod passwords;

@@ -3,7 +3,12 @@
 use super::{DecodeError, decode, encode};
 use crate::config_file::Use;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, ffi::OsStr, str::FromStr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ffi::OsStr,
+    path::PathBuf,
+    str::FromStr,
+};
 
 /// The hidden flag of `verify` that carries the request.
 const FLAG: &str = "--request=";
@@ -51,6 +56,10 @@ pub(crate) struct Comparison {
     pub(crate) releases: Vec<String>,
     /// The manifests of `--from` already hold their version of the objects of `--with`.
     pub(crate) is_old_supplied: bool,
+    /// By system, what replaces `features` of the config file.
+    pub(crate) features: BTreeMap<String, PathBuf>,
+    /// The fingerprints of the only scenarios to run.
+    pub(crate) scenarios: Option<BTreeSet<String>>,
 }
 
 impl Request {

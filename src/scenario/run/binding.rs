@@ -68,8 +68,8 @@ pub(super) fn described(lines: &[Line], problem: &str) -> String {
 ///
 /// # Errors
 /// The features cannot be read again.
-pub(crate) fn hiding_definitions(system: &System) -> Result<Vec<SpecError>, SpecError> {
-    let own = definitions::of(&system.documents, Root::CURRENT)?;
+pub(crate) fn hiding_definitions(system: &System, root: &Root) -> Result<Vec<SpecError>, SpecError> {
+    let own = definitions::of(&system.documents, root)?;
     if own.is_empty() {
         return Ok(mistakes(system));
     }

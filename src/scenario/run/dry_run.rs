@@ -68,7 +68,7 @@ pub(crate) async fn dry_run(subject: &Subject, cases: &[Case], coverage: &Covera
             run.objects_of(step, &[Line::of(step, &definition.place.file)]);
         }
     }
-    for error in hiding_definitions(&subject.system)? {
+    for error in hiding_definitions(&subject.system, subject.options.root())? {
         let place = if let SpecError::Form { place, .. } = &error { place.clone() } else { Place::default() };
         run.add(place, error.to_string());
     }

@@ -13,7 +13,7 @@ impl Selection {
     }
 
     /// The same for each variant of a system.
-    pub(super) fn variants<'c>(&'c self, name: &str, config: &'c Config) -> impl Iterator<Item = (&'c String, Self)> + use<'c> {
+    pub(crate) fn variants<'c>(&'c self, name: &str, config: &'c Config) -> impl Iterator<Item = (&'c String, Self)> + use<'c> {
         let variants = config.systems.variants.get(name).filter(|_| config.systems.own.contains_key(name));
         let of_system = self.of_system(name, config).manifests;
         variants.into_iter().flatten().map(move |(name, source)| {

@@ -29,6 +29,7 @@ impl Changes {
         let untested = findings.find(|finding| finding.severity == Severity::Untested).map(|finding| finding.text.as_str());
         let reason = match (change.turn, change.before, change.after) {
             (Turn::Gone, Some(Found::Fate(_)), _) => "no longer in the manifests",
+            (Turn::Gone, ..) => "its Rule is no longer tested",
             (Turn::Unknown, _, Some(Found::Fate(Fate::NeverStarts))) => "it does not start",
             (Turn::Unknown, _, Some(Found::Fate(Fate::NotTried))) => untested.or(change.why.last().map(String::as_str))?,
             (Turn::Unknown, Some(Found::Fate(Fate::NotTried)), _) => "the base could not be tested",
@@ -55,7 +56,7 @@ impl Changes {
             let others = self.undecided.iter().map(String::as_str);
             let all: Vec<&str> = Some(unknown.as_str()).filter(|unknown| !unknown.is_empty()).into_iter().chain(others).collect();
             (Exit::Undecided, format!("not tested: {}", all.join("; ")))
-        } else if self.changes.is_empty() && self.findings.is_empty() {
+        } else if self.changes.is_empty() && self.findings.is_empty() && !self.is_partial {
             (Exit::Conformant, "nothing that Redis needs has changed".into())
         } else if self.turned(&[Turn::Accepted]).next().is_some() {
             (Exit::Conformant, format!("nothing got worse but what was accepted: {}", of(&[Turn::Accepted])))
@@ -68,6 +69,10 @@ impl Changes {
         } else {
             (Exit::Conformant, "nothing got worse".into())
         };
+        let edited = self.edited_rules();
+        if exit == Exit::Conformant && !edited.is_empty() {
+            return Ending { exit, reason: format!("{reason}; review the edited scenarios of {}", edited.join(", ")) };
+        }
         Ending { exit, reason }
     }
 }

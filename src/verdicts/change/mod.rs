@@ -1,7 +1,9 @@
 //! What a change of the manifests does to what they keep: two verdicts, held against each other.
 
 mod accept;
+mod edits;
 mod exit;
+mod guarantees;
 mod losses;
 mod old;
 mod races;
@@ -19,6 +21,8 @@ use crate::{
         events::{Fills, Master, Replacement},
     },
 };
+pub(crate) use edits::{EditKind, RuleEdit};
+pub(crate) use guarantees::GuaranteeRuns;
 use seen::{Key, Seen, found};
 use serde::Serialize;
 use std::{
@@ -158,6 +162,10 @@ impl Change {
 pub struct Changes {
     /// What differs between the manifests, a line for each difference.
     pub(crate) changed: Vec<String>,
+    /// The Rules that the change adds, edits or removes.
+    pub(crate) rules: Vec<RuleEdit>,
+    /// A remark names something that was not tested.
+    pub(crate) is_partial: bool,
     /// What was tried in both versions, in the order of the run.
     pub changes: Vec<Change>,
     /// What the reader must know; one sentence each.
@@ -177,6 +185,12 @@ pub struct Changes {
 impl Changes {
     /// Holds the two verdicts about one set of manifests against each other; either may be of nothing.
     pub fn add(&mut self, system: &str, before: &Verdict, after: &Verdict) {
+        self.add_events(system, before, after);
+        self.add_guarantees(system, &GuaranteeRuns { before, after, replaced: &Verdict::default(), new_must_hold: false });
+    }
+
+    /// The same for their events and findings alone.
+    pub(crate) fn add_events(&mut self, system: &str, before: &Verdict, after: &Verdict) {
         let (mut old, new) = (found(before), found(after));
         // A Redis with another name is the same one where there is no other.
         let subjects = |all: &[Seen]| {
@@ -225,7 +239,6 @@ impl Changes {
                 let turn = if turn != Turn::Accepted && seen.connections.iter().any(is_broken) { Turn::Worse } else { turn };
                 let turn = seen.turn_of_workers(old).filter(|_| turn != Turn::Accepted).map_or(turn, |own| own.min(turn));
                 let mut findings: Vec<usize> = seen.findings.iter().map(|index| indices[*index]).collect();
-                findings.extend(seen.blocker.clone().map(|blocker| self.take(Reported::new(blocker, system, None))));
                 let is_untested = seen.unstarted && Turn::BAD.contains(&turn);
                 findings.extend(is_untested.then(|| self.call_untested(system, &seen, &findings)));
                 self.changes.push(seen.into_change(system, before, if is_untested { Turn::Unknown } else { turn }, findings));

@@ -1,4 +1,4 @@
-//! What one verdict says of each Redis at each event and of each guarantee, in the form in which two are compared.
+//! What one verdict says of each Redis at each event, in the form in which two are compared.
 
 use super::{Change, Found, Turn};
 use crate::{
@@ -12,8 +12,8 @@ use crate::{
         observation::Reach,
     },
     verdicts::{
-        BLOCKED, Guarantee, Outcome, Standing, Verdict,
-        finding::{Basis, Finding, Severity},
+        Standing, Verdict,
+        finding::{Basis, Severity},
         rule_ids, survival,
     },
 };
@@ -26,15 +26,12 @@ pub(super) type Key = (String, String, String);
 #[derive(Clone)]
 pub(super) struct Seen {
     pub(super) key: Key,
-    /// `None` for a guarantee.
-    pub(super) event: Option<Event>,
+    pub(super) event: Event,
     pub(super) found: Found,
     pub(super) why: Vec<String>,
     pub(super) place: Option<Place>,
     /// Indices into the findings of its verdict.
     pub(super) findings: Vec<usize>,
-    /// The fault that blocks the guarantee.
-    pub(super) blocker: Option<Finding>,
     /// The ids of the errors among them.
     pub(super) errors: Vec<String>,
     /// The ids of the warnings among them that the run proved.
@@ -60,7 +57,7 @@ pub(super) struct Seen {
 impl Seen {
     /// Whether it is an event whose traits meet the condition.
     pub(super) fn has(&self, condition: impl Fn(&Traits) -> bool) -> bool {
-        self.event.is_some_and(|event| condition(event.traits()))
+        condition(self.event.traits())
     }
 
     /// What counts of a result for the use of this Redis.
@@ -118,7 +115,7 @@ impl Seen {
             _ if self.errors.is_empty() => turn,
             _ if has_new_error && !was_hidden => Turn::Worse,
             // Whether a Redis comes back from the same error at a limit is a matter of timing.
-            Turn::Worse if !has_new_error && self.event.is_some_and(Event::is_on_request) => Turn::AsBad,
+            Turn::Worse if !has_new_error && self.event.is_on_request() => Turn::AsBad,
             Turn::Better if has_new_error && before.and_then(Found::rank).is_none() => Turn::Unknown,
             _ if has_new_error => turn,
             _ if before.is_none() => Turn::NewAndBad,
@@ -128,7 +125,7 @@ impl Seen {
     }
 }
 
-/// What a verdict says of each Redis at each event, and of each guarantee of a document.
+/// What a verdict says of each Redis at each event.
 pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
     let mut all = Vec::new();
     let reported = verdict.findings();
@@ -172,60 +169,12 @@ pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
                 may_lose_data: result.details.purpose.as_ref().is_some_and(|its| (its.kind, its.origin) == (Use::Cache, Origin::Stated)),
                 connections,
                 workers: result.details.workers.iter().map(|one| (one.workload.clone(), one.listens.verdict())).collect(),
-                blocker: None,
                 findings,
                 optional,
-                event: Some(*event),
+                event: *event,
                 inapplicable: optional && any_tried && result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven,
             });
         }
     }
-    let bypassed = verdict.bypassed_fault();
-    let of_documents = |guarantee: &Guarantee<'_>| guarantee.scenarios.iter().any(|scenario| scenario.survival.is_none());
-    for guarantee in verdict.guarantees().into_iter().filter(of_documents) {
-        let key = (guarantee.id.clone(), guarantee.feature.to_owned(), guarantee.promise.to_owned());
-        let mut scenarios = guarantee.scenarios.clone();
-        scenarios.sort_by_key(|scenario| (scenario.outcome == Outcome::Passed, scenario.is_blocked()));
-        let place = scenarios.iter().find_map(|scenario| scenario.manifests.first().cloned());
-        let bypassed = bypassed.filter(|(scenario, _)| scenario.guarantee == guarantee.id && guarantee.standing != Standing::Violated);
-        let blocked = bypassed.map(|(scenario, _)| scenario).or(guarantee.blocked_by());
-        let (standing, why) = match bypassed {
-            Some((_, cause)) => (Standing::Violated, vec![format!("{BLOCKED}{}", cause.text)]),
-            None => (guarantee.standing, reasons(&Guarantee { scenarios, ..guarantee })),
-        };
-        all.push(Seen {
-            key,
-            event: None,
-            found: Found::Standing(standing),
-            why,
-            place,
-            findings: Vec::new(),
-            blocker: blocked.map(|scenario| Finding::blocker(scenario.first_line(), scenario.manifests.first().cloned())),
-            errors: Vec::new(),
-            observed: Vec::new(),
-            connections: BTreeMap::new(),
-            workers: BTreeMap::new(),
-            untested: false,
-            unstarted: false,
-            accepted: false,
-            may_lose_data: false,
-            optional: false,
-            inapplicable: false,
-        });
-    }
     all
-}
-
-/// The first reason for which a promise does not hold.
-fn reasons(guarantee: &Guarantee<'_>) -> Vec<String> {
-    let first_reason =
-        guarantee.scenarios.iter().filter(|scenario| scenario.outcome.standing() == guarantee.standing).find_map(|scenario| {
-            if scenario.outcome == Outcome::Passed {
-                return None;
-            }
-            let blocked = if scenario.is_blocked() { BLOCKED } else { "" };
-            let place = scenario.manifests.first().map(|place| format!(" ({place})")).unwrap_or_default();
-            Some(format!("{blocked}{}{place}", scenario.first_line()))
-        });
-    first_reason.into_iter().collect()
 }

@@ -3,6 +3,7 @@
 mod bad_input;
 mod coverage;
 mod helm;
+mod invariance;
 mod layers;
 mod provides;
 mod pruned;

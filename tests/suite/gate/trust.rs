@@ -74,13 +74,13 @@ fn a_shell_step(#[case] word: &str, #[case] arguments: &[&str], #[case] exit: i3
     let after = [("jobs.feature", &*feature(word)), ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --maxmemory, 9mb"))];
     let output = with_a_variable(&before, &after, &[&["--base", "main"], arguments].concat());
     expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
-    let runs = if exit == 0 { 2 } else { 1 };
-    assert_eq!(outside.trace(), trace.map(|line| line.repeat(runs)));
+    // The base's step runs on both versions of the manifests.
+    assert_eq!(outside.trace(), trace.map(|line| line.repeat(2)));
 }
 
 #[rstest]
 #[case::of_the_base_runs("job.sh", "sh job.sh", "base", 0, "base\nbase\n")]
-#[case::that_the_change_alters_does_not_run("job.sh", "sh ./job.sh", "base", 4, "base\n")]
+#[case::that_the_change_alters_does_not_run("job.sh", "sh ./job.sh", "base", 4, "base\nbase\n")]
 #[case::whose_script_the_change_alters_does_not_run("job.sh", "sh job.sh", "change", 4, "base\n")]
 #[case::whose_yaml_file_the_change_alters_does_not_run("job.yml", "sh job.yml", "change", 4, "base\n")]
 fn a_command_on_this_machine(#[case] file: &str, #[case] changed: &str, #[case] word: &str, #[case] exit: i32, #[case] trace: &str) {
@@ -98,7 +98,7 @@ fn a_command_on_this_machine(#[case] file: &str, #[case] changed: &str, #[case] 
         ("a/r.yaml", CLAIM),
     ];
     let after = [("jobs.feature", &*feature(changed)), (file, &script(word)), ("a/r.yaml", &CLAIM.replace("'yes'", "'yes', --hz, '9'"))];
-    let output = with_a_variable(&before, &after, &["--base", "main", "jobs"]);
+    let output = with_a_variable(&before, &after, &["--base", "main", "jobs", "--guarantee", "JOB-1"]);
     expect(&output, exit, if exit == 0 { "nothing got worse" } else { REMEDY });
     assert_eq!(outside.trace().as_deref(), Some(trace));
 }

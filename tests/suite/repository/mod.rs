@@ -10,6 +10,7 @@ mod documents;
 mod drafts;
 mod dry_run;
 mod gherkin;
+mod guarded;
 mod hints;
 mod invariance;
 mod inventory;

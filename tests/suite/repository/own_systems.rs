@@ -93,7 +93,7 @@ fn gate_sees_a_change_to_the_values(#[case] keys: &str, #[case] steps: String, #
     repository.commit();
     repository.shell(change).passes();
     repository.commit();
-    repository.run("gate shop --base HEAD~1").is(1, &["SHOP-1"]);
+    repository.run("gate shop --base HEAD~1 --guarantee SHOP-1").is(1, &["SHOP-1"]);
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn gate_sees_a_change_to_what_a_step_reads(#[case] check: &str, #[case] change: 
     repository.commit();
     repository.shell(change).passes();
     repository.commit();
-    repository.run("gate shop --base HEAD~1").is(1, &["SHOP-1"]);
+    repository.run("gate shop --base HEAD~1 --guarantee SHOP-1").is(1, &["SHOP-1"]);
 }
 
 #[rstest]
@@ -149,7 +149,7 @@ fn gate_tests_a_redis_that_only_a_variant_has() {
     repository.commit();
     repository.write(&[("ours.yaml", "clients: 300\n")]);
     repository.commit();
-    repository.run("gate shop --base HEAD~1").is(1, &["SHOP-1"]);
+    repository.run("gate shop --base HEAD~1 --guarantee SHOP-1").is(1, &["SHOP-1"]);
 }
 
 #[test]

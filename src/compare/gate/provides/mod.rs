@@ -28,7 +28,7 @@ pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) 
         let known: BTreeSet<ObjectKey> = objects_in(sides[0].version, file).iter().map(Object::key).collect();
         added.objects.extend(objects_in(sides[1].version, file).into_iter().filter(|object| !known.contains(&object.key())));
     }
-    for set in sets {
+    for set in sets.iter_mut().filter(|set| set.rules.is_none()) {
         let [Some(old), Some(new)] = &set.states else { continue };
         let (old, new) = (View::of(&mut sides[0], old)?, View::of(&mut sides[1], new)?);
         let pair = Pair::of(old, new, Uses::of(set, &configs).caches, &added);

@@ -1,0 +1,129 @@
+//! Chooses the config file of a comparison, makes that of the base usable, and names the others.
+
+use super::{diff::reads, request::Request, set::Set, version::Version};
+use crate::{
+    config_file::{Acceptance, Config, FILE},
+    manifest::{embedded, inventory::is_example, is_manifest_name, relative},
+    scenario::problem::Problem,
+    verdicts::change::Changes,
+};
+use anyhow::Context as _;
+use serde_json::{Map, Value, json};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// The config files of the repository that are not used, from its top.
+pub(super) struct Unused {
+    files: BTreeSet<PathBuf>,
+    /// The user has named nothing, and so expects that all is tested.
+    is_whole: bool,
+}
+
+/// Without a config file at the top, takes that of the subfolder which holds the change.
+pub(super) fn choose(
+    asked: &mut Request<'_>,
+    versions: &[Version; 2],
+    tracked: &[PathBuf],
+    changed: &[PathBuf],
+    changes: &mut Changes,
+) -> Unused {
+    let all = tracked.iter().chain(changed).filter(|file| file.ends_with(FILE) && !is_example(Path::new(""), file));
+    let mut files: BTreeSet<PathBuf> = all.cloned().collect();
+    let is_whole = asked.config.is_none() && asked.what.names_given().is_empty();
+    if is_whole && !files.contains(Path::new(FILE)) {
+        let fitting = files.iter().filter(|file| versions[1].top.join(file).is_file() && holds(&file.with_file_name(""), changed));
+        asked.config = fitting.max_by_key(|file| file.iter().count()).cloned();
+        changes.remarks.extend(asked.config.iter().map(|file| format!("the config file is {}", file.display())));
+    }
+    let used = versions[1].in_repository(asked.config_file());
+    files.retain(|file| Some(file) != used.as_ref());
+    Unused { files, is_whole }
+}
+
+/// Whether the change is in this folder. Its `uses` and `accept` are not meant for manifests elsewhere.
+fn holds(folder: &Path, changed: &[PathBuf]) -> bool {
+    changed.iter().any(|file| file.starts_with(folder)) && changed.iter().all(|file| file.starts_with(folder) || !is_manifest_name(file))
+}
+
+impl Unused {
+    /// Names those with a system that the change touches.
+    pub(super) fn report(&self, versions: &[Version; 2], changed: &[PathBuf], sets: &[Set], changes: &mut Changes) {
+        let touched: BTreeSet<PathBuf> = sets.iter().flat_map(|set| &set.sources).chain(changed).cloned().collect();
+        for file in &self.files {
+            if !versions.iter().flat_map(|version| files_of_systems(version, file)).any(|path| reads(&touched, &path)) {
+                continue;
+            }
+            let name = relative(&versions[1].folder, &versions[1].top.join(file));
+            let text = format!("the guarantees of {0} were not tested; run gate with --config {0}", name.display());
+            if self.is_whole {
+                changes.undecided.push(text);
+            } else {
+                changes.remarks.push(text);
+            }
+        }
+    }
+}
+
+/// The config file and the paths of its systems; nothing if it has none, or cannot be read in this version.
+fn files_of_systems(version: &Version, file: &Path) -> Vec<PathBuf> {
+    let Ok(Config { systems, .. }) = Config::read(&version.top.join(file)) else { return Vec::new() };
+    let paths = systems.own.keys().flat_map(|name| systems.files(name)).filter_map(|path| version.in_repository(path));
+    paths.chain((!systems.own.is_empty()).then(|| file.to_owned())).collect()
+}
+
+/// The config of both versions. If only that of the base has an error, its copy keeps the keys that work.
+///
+/// # Errors
+/// The config file of the change cannot be used.
+pub(super) fn read(asked: &Request<'_>, [base, change]: &[Version; 2], changes: &mut Changes) -> Result<[Config; 2], Problem> {
+    let new = asked.config(change.root())?;
+    let problem = match asked.config(base.root()) {
+        Ok(old) => return Ok([old, new]),
+        Err(problem) => problem,
+    };
+    let Some(file) = base.in_repository(asked.config_file()).map(|file| base.top.join(file)) else { return Err(problem) };
+    if !file.exists() {
+        write(&file, &json!({}))?;
+        return Ok([asked.config(base.root())?, new]);
+    }
+    let text = fs::read_to_string(&file).context("the config file of the base cannot be read")?;
+    let mut usable = Map::new();
+    for (key, value) in embedded(&text).as_ref().and_then(Value::as_object).into_iter().flatten() {
+        write(&file, &json!({ key: value }))?;
+        if asked.config(base.root()).is_ok() {
+            usable.insert(key.clone(), value.clone());
+        }
+    }
+    // An entry that the base already has must not count as written for this change.
+    let accepted = new.accept.iter().filter(|entry| entry.reason.split_whitespace().all(|word| text.contains(word)));
+    let as_json = |entry: &Acceptance| json!({ "finding": entry.finding, "reason": entry.reason, "path": entry.path });
+    usable.entry("accept").or_insert_with(|| accepted.map(as_json).collect());
+    write(&file, &usable.into())?;
+    changes.leave_out(format!("{} has an error before the change, so only its valid keys were compared", asked.config_file().display()));
+    let mut old = asked.config(base.root())?;
+    keep_start(&text, &mut old, &new);
+    Ok([old, new])
+}
+
+/// Lets a change start only the workloads that the `text` of the base's broken config file names, if that limits them.
+fn keep_start(text: &str, old: &mut Config, new: &Config) {
+    if !old.systems.own.is_empty() || !text.contains("start:") {
+        return;
+    }
+    let words: BTreeSet<&str> = text.lines().filter_map(|line| line.split('#').next()).flat_map(|line| line.split(SEPARATORS)).collect();
+    for system in new.systems.own.keys() {
+        let named = new.systems.start.get(system).into_iter().flatten().filter(|workload| words.contains(workload.as_str()));
+        old.systems.start.insert(system.clone(), named.cloned().collect());
+    }
+}
+
+/// What stands around a name in YAML.
+const SEPARATORS: [char; 7] = [' ', ',', '[', ']', '}', '"', '\''];
+
+fn write(file: &Path, config: &Value) -> anyhow::Result<()> {
+    let written = fs::create_dir_all(file.with_file_name("")).and_then(|()| fs::write(file, config.to_string()));
+    written.context("the config file cannot be copied")
+}

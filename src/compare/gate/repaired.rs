@@ -1,0 +1,45 @@
+//! Recognises a change that only makes unreadable manifests readable again.
+
+use super::{diff::Diff, set::Set, side::Side};
+use crate::{manifest::inventory::Candidate, verdicts::change::Changes};
+use std::{collections::BTreeSet, fs, path::PathBuf};
+
+/// A longer edit may do more than the repair, and nothing shows what that does to the data.
+const MOST_LINES: usize = 3;
+
+/// Lets each repaired set count as a new one.
+pub(super) fn treat_as_new(sets: &mut Vec<Set>, sides: &[Side<'_>; 2], diff: &Diff, changes: &mut Changes) {
+    let mut sources = BTreeSet::new();
+    for set in sets.iter_mut().filter(|set| is_repaired(set, sides, diff)) {
+        set.gaps[0].clear();
+        sources.extend(set.sources.iter().cloned());
+        changes.leave_out(format!("{} could not be read before the change, so no upgrade was tested", set.name));
+    }
+    // The parts of a kustomization are deployments of their own only while it fails.
+    sets.retain(|set| set.exists(1) || !set.is_unpaired || set.sources.is_empty() || !set.sources.is_subset(&sources));
+}
+
+/// Whether the change adds one missing file, or edits one place of one file.
+fn is_repaired(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> bool {
+    let ([None, Some(state)], [gap]) = (&set.states, set.gaps[0].as_slice()) else { return false };
+    let paths: Vec<PathBuf> = state.paths.iter().map(PathBuf::from).collect();
+    // What cannot be pulled here may well be deployed.
+    if !gap.subject.is_empty() || Candidate::of_paths(&paths, &sides[0].listing).has_remote_part(&sides[0].listing) {
+        return false;
+    }
+    let edited: Vec<&PathBuf> = set.sources.iter().filter(|file| diff.edits(file)).collect();
+    let [file] = edited[..] else { return false };
+    match sides.each_ref().map(|side| fs::read_to_string(side.version.top.join(file))) {
+        [Ok(old), Ok(new)] => edited_lines(&old, &new) <= MOST_LINES,
+        [Err(error), Ok(_)] => error.kind() == std::io::ErrorKind::NotFound,
+        [_, Err(_)] => false,
+    }
+}
+
+/// From the first line that differs to the last.
+fn edited_lines(old: &str, new: &str) -> usize {
+    let [old, new] = [old, new].map(|text| text.lines().collect::<Vec<_>>());
+    let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+    let end = old[start..].iter().rev().zip(new[start..].iter().rev()).take_while(|(old, new)| old == new).count();
+    old.len().max(new.len()) - start - end
+}

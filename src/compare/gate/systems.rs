@@ -1,0 +1,157 @@
+//! The guarantees of the systems of the config file, as sets. [`super::forms`] has their events.
+
+use super::{diff::Diff, gaps::Gap, rules::Rules, set::Set, side::Side, state::State};
+use crate::{
+    base::redact::Redactor,
+    plan::spec::{Document, Markdown},
+    scenario::{problem::Problem, run::hiding_definitions},
+    verdicts::change::Changes,
+};
+
+/// The name of a system in each version that has it.
+pub(super) type Names = [Option<String>; 2];
+
+/// The selected systems. One that the change renames is followed by its features or its manifests, and selected in both versions.
+pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
+    let [old, new] = sides.each_ref().map(|side| &side.config.systems);
+    let mut gone: Vec<&String> = old.own.keys().filter(|name| !new.own.contains_key(*name)).collect();
+    let (kept, added): (Vec<&String>, Vec<&String>) = new.own.keys().partition(|name| old.own.contains_key(*name));
+    let mut all: Vec<Names> = kept.into_iter().map(|name| [Some(name.clone()), Some(name.clone())]).collect();
+    let is_only_pair = gone.len() == 1 && added.len() == 1;
+    for name in added {
+        let signs = |was: &String| [old.sources[was] == new.sources[name], old.own[was].features == new.own[name].features, is_only_pair];
+        let was = gone.iter().copied().filter(|was| signs(was).contains(&true)).max_by_key(|was| signs(was));
+        gone.retain(|other| Some(*other) != was);
+        all.push([was.cloned(), Some(name.clone())]);
+    }
+    all.extend(gone.into_iter().map(|name| [Some(name.clone()), None]));
+    let given = sides[0].asked.what.names_given();
+    all.retain(|names| given.is_empty() || names.iter().flatten().any(|name| given.contains(name)));
+    for (index, side) in sides.iter_mut().enumerate() {
+        all.iter().flat_map(|names| &names[index]).for_each(|name| side.select(name));
+    }
+    all
+}
+
+/// The name that the report uses.
+pub(super) fn label(names: &Names) -> String {
+    names.iter().flatten().next_back().cloned().unwrap_or_default()
+}
+
+/// The guarantees of a system in both versions. The edits of its Rules go into `changes`.
+///
+/// # Errors
+/// The change keeps `verify` from starting.
+pub(super) async fn guarantees(sides: &mut [Side<'_>; 2], names: &Names, diff: &Diff, changes: &mut Changes) -> Result<Set, Problem> {
+    let mut set = Set { name: label(names), ..Set::default() };
+    let mut is_readable = [None, None];
+    for (index, side) in sides.iter_mut().enumerate() {
+        let Some(name) = &names[index] else { continue };
+        check_definitions(side, name, diff);
+        set.sources.extend(side.inputs[name].files.iter().cloned());
+        is_readable[index] = Some(side.rendered[name].is_ok());
+        match &side.rendered[name] {
+            Ok(rendered) => {
+                let rendered = rendered.clone();
+                set.put(index, State::of(side, &rendered, None).await);
+                set.gaps[index] = Gap::all_of(side, &rendered);
+                side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
+            }
+            Err(problem) if is_readable[0] == Some(true) => return Err(side.version.reworded(problem)),
+            Err(problem) => set.gaps[index].push(Gap::of_unreadable(side, name, problem, true)),
+        }
+    }
+    if is_readable[0] == Some(false) && is_readable[1] != Some(false) {
+        set.gaps[0].clear();
+        changes.leave_out(format!("the guarantees of {} could not run before the change, so their results are new", set.name));
+    }
+    note_other_manifests(sides, names, changes);
+    set.rules = Some(rules(sides, names, &set, changes));
+    Ok(set)
+}
+
+/// Makes a system unreadable if one of its definitions hides a built-in step, as `verify` does.
+fn check_definitions(side: &mut Side<'_>, name: &str, diff: &Diff) {
+    let Some(Ok(rendered)) = side.rendered.get(name) else { return };
+    if !diff.edited.iter().any(|file| file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))) {
+        return;
+    }
+    let errors = hiding_definitions(&rendered.subject.system, side.version.root()).unwrap_or_else(|error| vec![error]);
+    if let Some(error) = errors.into_iter().next() {
+        side.rendered.insert(name.to_owned(), Err(anyhow::Error::from(error).into()));
+    }
+}
+
+fn rules(sides: &[Side<'_>; 2], names: &Names, set: &Set, changes: &mut Changes) -> Rules {
+    let [old, new] = [0, 1].map(|index| names[index].as_ref().map_or(Some(Vec::new()), |name| features(&sides[index], name)));
+    let are_readable = old.is_some() && new.is_some();
+    let [old, new] = [old, new].map(Option::unwrap_or_default);
+    let source = names[0].as_ref().map(|name| &sides[0].config.systems.sources[name]);
+    let twins = sides[1].config.systems.sources.iter().filter(|(name, other)| **name != set.name && Some(*other) == source);
+    let elsewhere: Vec<Document> = twins.filter_map(|(name, _)| features(&sides[1], name)).flatten().collect();
+    let rules = Rules::of(&old, &new, &elsewhere);
+    if are_readable {
+        let redactor = Redactor::default();
+        old.iter().chain(&new).for_each(|document| document.teach_secrets(&redactor));
+        for (side, state) in sides.iter().zip(&set.states) {
+            let Some(State { rendered, .. }) = state else { continue };
+            rendered.set.teach_secrets_under(&redactor, side.version.root());
+            rendered.subject.teach_secrets(&redactor);
+        }
+        changes.rules.extend(rules.edits(&set.name, &redactor).into_iter().filter(|edit| sides[0].asked.what.takes(&edit.id)));
+    }
+    rules
+}
+
+/// `None` if they cannot be read; rendering the system reports why.
+fn features(side: &Side<'_>, name: &str) -> Option<Vec<Document>> {
+    if let Some(Ok(rendered)) = side.rendered.get(name) {
+        return Some(rendered.subject.system.documents.clone());
+    }
+    let path = Some(&side.config.systems.own[name].features).filter(|path| side.version.trust.is_inside(path))?;
+    Some(Document::read_all_with_remarks(path, side.version.root()).ok()?.0)
+}
+
+/// A system that is pointed at other files leaves the old ones without guarantees.
+fn note_other_manifests([before, after]: &[Side<'_>; 2], names: &Names, changes: &mut Changes) {
+    let [Some(was), Some(name)] = names else { return };
+    if was != name {
+        changes.changed.push(format!("{name}: the system was named {was}"));
+    }
+    let source = &before.config.systems.sources[was];
+    for path in source.manifests.iter().chain(&source.values) {
+        let Some(in_repository) = after.version.in_repository(path) else { continue };
+        let is_read = |side: &Side<'_>, name: &str| side.inputs[name].files.iter().any(|file| file.starts_with(&in_repository));
+        let mut old_files = before.inputs[was].files.iter().filter(|file| file.starts_with(&in_repository));
+        if !is_read(after, name) && old_files.any(|file| after.version.top.join(file).exists()) {
+            changes.undecided.push(format!("the guarantees of {name} no longer cover {}, which is still there", path.display()));
+        }
+    }
+}
+
+/// Fails if `verify` cannot read the documents of a system after the change, unless it failed in the same way before.
+pub(super) fn check_documents(sides: &[Side<'_>; 2], changes: &mut Changes) -> Result<(), Problem> {
+    let [old, new] = sides.each_ref().map(document_errors);
+    for error in new {
+        if !old.contains(&error) {
+            return Err(Problem::usage(format!("verify cannot start after the change: {error}")));
+        }
+        changes.remarks.push(format!("verify cannot start, as before the change: {error}"));
+    }
+    Ok(())
+}
+
+fn document_errors(side: &Side<'_>) -> Vec<String> {
+    let mut errors = Vec::new();
+    for (name, paths) in &side.config.systems.documents {
+        if !side.config.systems.own.contains_key(name) && side.config.built_ins.find(name).is_none() {
+            errors.push(format!("systems.{name} in the config file is not built in; add `features` and `manifests`"));
+        }
+        for path in paths.iter().filter(|path| side.version.in_repository(path).is_some()) {
+            if let Err(error) = Markdown::read(&side.version.folder.join(path)) {
+                errors.push(format!("systems.{name}.documents in the config file: {}", side.version.describe(&error.into())));
+            }
+        }
+    }
+    errors
+}

@@ -1,0 +1,72 @@
+//! What a change does to the text of a team's Rules.
+
+use super::{Change, Changes, Found, Turn};
+use crate::verdicts::Standing;
+use serde::Serialize;
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct RuleEdit {
+    pub(crate) system: String,
+    pub(crate) id: String,
+    pub(crate) promise: String,
+    pub(crate) edit: EditKind,
+    /// What only the base has of it, line by line.
+    pub(crate) before: Vec<String>,
+    /// What only the change has.
+    pub(crate) after: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum EditKind {
+    Added,
+    /// It keeps its scenarios and gets more.
+    Extended,
+    /// A scenario is altered or removed, so it may promise less.
+    Edited,
+    /// Only its name or its id differs.
+    Reworded,
+    /// Another Rule or system has its scenarios.
+    Moved,
+    Removed,
+    DraftAdded,
+    DraftRemoved,
+}
+
+impl Change {
+    pub(super) fn of_removed_rule(system: &str, id: &str, promise: &str) -> Self {
+        Self {
+            system: system.to_owned(),
+            subject: id.to_owned(),
+            what: promise.to_owned(),
+            before: Some(Found::Standing(Standing::NotProven)),
+            after: None,
+            turn: Turn::Gone,
+            why: Vec::new(),
+            place: None,
+            findings: Vec::new(),
+        }
+    }
+}
+
+impl Changes {
+    /// A removed Rule leaves the change undecided, even if none of its scenarios has run.
+    pub(crate) fn add_removed_rules(&mut self) {
+        for RuleEdit { system, id, promise, .. } in self.rules.iter().filter(|rule| rule.edit == EditKind::Removed) {
+            if !self.changes.iter().any(|change| change.system == *system && change.subject == *id) {
+                self.changes.push(Change::of_removed_rule(system, id, promise));
+            }
+        }
+    }
+
+    /// The ids of the Rules that may promise less than before.
+    pub(crate) fn edited_rules(&self) -> Vec<&str> {
+        self.rules.iter().filter(|rule| rule.edit == EditKind::Edited).map(|rule| rule.id.as_str()).collect()
+    }
+
+    /// Adds a remark on something that blocks nothing and was not tested. The heading is then not green.
+    pub(crate) fn leave_out(&mut self, remark: String) {
+        self.remarks.push(remark);
+        self.is_partial = true;
+    }
+}

@@ -1,0 +1,207 @@
+//! `gate` in a repository whose team has its own guarantees.
+
+use super::{Answer, Repository};
+use rstest::rstest;
+
+const REDIS: &str = "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: jobs}
+spec:
+  replicas: 1
+  serviceName: jobs
+  selector: {matchLabels: {app: jobs}}
+  template:
+    metadata: {labels: {app: jobs}}
+    spec:
+      containers:
+      - name: redis
+        image: redis:7.0
+        args: [--appendonly, 'yes', --maxmemory, 64mb, --maxclients, '900', --hz, '10']
+        volumeMounts: [{name: data, mountPath: /data, subPath: first}]
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+";
+/// With its tag, the scenarios run beside that one event.
+const FEATURE: &str = "@container-killed
+Feature: Jobs
+Background:
+Given Redis runs
+And Redis admits 300 clients
+@step
+Scenario: Redis admits <number> clients
+Then the setting \"maxclients\" of each Redis is at least <number>
+@JOB-1
+Rule: Scanners can connect
+Scenario Outline: they connect
+Then Redis admits <count> clients
+Examples:
+| count |
+| 400 |
+| 500 |
+";
+const COMPOSE: &str = "services:
+  web: {image: example.org/web, volumes: ['./web:/etc/web'], depends_on: [jobs]}
+  worker: {image: example.org/worker, environment: {REDIS_HOST: jobs, REDIS_PASSWORD: made-up-4711, REDIS_USER: default}}
+  jobs: {image: 'redis:7.0', restart: always, command: redis-server --appendonly yes --requirepass made-up-4711, volumes: ['data:/data']}
+volumes: {data: {}}
+";
+/// Shell functions that edit the manifests, the feature and the config file, and that add to the last two.
+const EDITORS: &str = r#"set -e
+redis() { sed -i "$1" k8s/redis.yaml; }
+feature() { sed -i "$1" ./*.feature; }
+config() { sed -i "$1" redis-conformance.yaml; }
+append() { printf '%s\n' "$@" >>redis.feature; }
+rule() { append @JOB-2 'Rule: Another' 'Scenario: it is tried' "Then $1"; }
+accept() { echo "accept: [{finding: $1, reason: agreed}]" >>redis-conformance.yaml; }
+"#;
+const AS_CHART: &str = "redis \"s/'yes'/'{{ .Values.aof }}'/; s/first/{{ .Values.folder }}/\"; cd k8s; rm kustomization.yaml
+mkdir templates; mv redis.yaml templates; echo '{apiVersion: v2, name: jobs, version: 1.0.0}' >Chart.yaml
+printf 'aof: \"no\"\\nfolder: first\\n' >values.yaml; sed s/no/yes/ values.yaml >../prod.yaml; cd ..";
+const AS_COMPOSE: &str = "rm -r k8s; mv compose.txt compose.yaml; config s/k8s/compose.yaml/
+mkdir web; echo 'redis: {url: \"redis://:made-up-4711@jobs:6379/0\"}' >web/settings.yml";
+
+fn commit(repository: &Repository, script: &str) {
+    repository.shell(&format!("{EDITORS}{script}")).passes();
+    repository.commit();
+}
+
+/// Commits what `base` makes of the team's files, then the `change`.
+fn gate(base: &str, change: &str, arguments: &str) -> Answer {
+    let repository = Repository::of(&[
+        ("redis-conformance.yaml", "systems:\n  depot: {features: redis.feature, manifests: k8s, documents: [redis.md]}\n"),
+        ("redis.feature", FEATURE),
+        ("redis.md", "# Jobs\n"),
+        ("k8s/kustomization.yaml", "resources: [redis.yaml]\n"),
+        ("k8s/redis.yaml", REDIS),
+        ("compose.txt", COMPOSE),
+    ]);
+    commit(&repository, base);
+    commit(&repository, change);
+    repository.run(&format!("gate --base HEAD~ {arguments}"))
+}
+
+#[rstest]
+#[case::reworded("feature s/Scanners/Readers/", 0, "JOB-1 is reworded")]
+#[case::another_id("feature s/JOB-1/JOB-7/", 0, "JOB-7 is reworded")]
+#[case::a_renamed_definition("feature s/admits/takes/", 0, "nothing that Redis needs")]
+#[case::a_moved_feature("mv redis.feature jobs.feature; config s/redis.feature/jobs.feature/", 0, "nothing that Redis needs")]
+#[case::a_renamed_system("config s/depot/store/", 0, "the system was named depot")]
+#[case::a_new_draft("append '@JOB-2 @draft' 'Rule: Later'", 0, "JOB-2 is added as a draft")]
+#[case::a_moved_document("mv redis.md jobs.md", 2, "redis.md does not exist")]
+#[case::a_broken_feature("feature /@JOB-1/d", 3, "needs exactly one id")]
+#[case::an_unknown_event("echo 'limits: {k8s: {require: [flood]}}' >>redis-conformance.yaml", 2, "unknown event")]
+#[case::other_manifests("cp -r k8s copy; config s/k8s/copy/", 4, "no longer cover k8s")]
+fn the_files_decide(#[case] change: &str, #[case] exit: i32, #[case] words: &str) {
+    let answer = gate("", change, "depot");
+    answer.is(exit, &[words]);
+    assert!(!answer.output.contains("before and after the change"), "{}", answer.output);
+}
+
+#[rstest]
+#[case::a_lower_row("", "redis s/900/450/; feature s/500/450/", 1, "with the scenario of the base")]
+#[case::a_removed_row("", "redis s/900/450/; feature /500/d", 1, "holds → VIOLATED")]
+#[case::a_definition("", "redis s/900/100/; feature s/least/most/", 1, "JOB-1 is edited")]
+#[case::a_background("feature s/300/800/", "redis s/900/600/; feature s/800/300/", 1, "JOB-1 is edited")]
+#[case::under_other_names("", "redis s/900/450/; feature '/500/d; s/JOB-1/JOB-7/'; config s/depot/store/", 1, "before: JOB-7")]
+#[case::accepted("", "redis s/900/450/; feature /500/d; accept JOB-1", 0, "ACCEPTED")]
+#[case::stricter("", "redis s/900/2000/; feature s/500/1500/", 0, "holds, as edited")]
+#[case::only_weaker("", "feature s/500/450/", 0, "review the edited scenarios of JOB-1")]
+#[case::made_a_draft("", "feature 's/@JOB-1/& @draft/; /Outline/,$d'", 4, "NO LONGER TESTED")]
+#[case::a_removed_system("", "rm redis-conformance.yaml", 4, "JOB-1 is removed")]
+#[case::the_second_red_scenario("feature s/500/5000/", "redis s/900/350/", 1, "in a new way")]
+#[case::red_as_before("feature s/500/5000/", "redis s/900/800/; feature s/JOB-1/JOB-7/", 0, "VIOLATED, as before")]
+#[case::a_new_red_rule("", "rule 'Redis admits 5000 clients'", 1, "VIOLATED (new)")]
+#[case::a_new_undefined_step("", "rule 'all is well'", 4, "undefined")]
+#[case::an_old_undefined_step("rule 'all is well'", "redis s/900/800/", 0, "not tested, as before: JOB-2")]
+#[case::a_corrected_step("rule 'all is well'", "redis s/900/800/; feature 's/all is well/Redis admits 9 clients/'", 0, "JOB-2 is edited")]
+#[case::a_repaired_feature("feature s/@JOB-1/@job/", "feature s/@job/@JOB-1/", 0, "could not run before")]
+#[case::a_repaired_config_file("config s/k8s/gone/", "config s/gone/k8s/", 0, "has an error before")]
+#[case::a_repair_with_harm("config s/k8s/gone/", "config s/gone/k8s/; redis s/900/450/", 1, "JOB-1")]
+#[case::a_repaired_kustomization("sed -i s/redis/gone/ k8s/kust*", "sed -i s/gone/redis/ k8s/kust*", 0, "no upgrade was tested")]
+#[case::more_than_a_repair(
+    "sed -i s/redis/gone/ k8s/kust*",
+    "sed -i s/gone/redis/ k8s/kust*; redis s/first/other/",
+    4,
+    "could not be read"
+)]
+#[case::a_system_named_like_its_folder("config s/depot/k8s/", "redis s/yes/no/", 1, "LOSES writes")]
+#[case::a_config_file_in_a_subfolder("mkdir a; mv k8s redis* a", "cd a; redis s/900/450/", 1, "JOB-1")]
+#[case::a_second_config_file("mkdir a; mv k8s redis* a; touch redis-conformance.yaml", "cd a; redis s/900/450/", 4, "--config a/redis-")]
+#[ignore = "slow: runs scenarios on both sides of each change"]
+fn a_change_does_not_judge_itself(#[case] base: &str, #[case] change: &str, #[case] exit: i32, #[case] words: &str) {
+    gate(base, change, "--event container-killed").is(exit, &[words]);
+}
+
+#[rstest]
+#[case::of_the_system("values: prod.yaml", "in depot\n")]
+#[case::of_a_variant("variants: {prod: {values: prod.yaml}}", "in depot/prod\n")]
+#[ignore = "slow: runs an event on both sides of a change"]
+fn the_events_run_with_the_values(#[case] keys: &str, #[case] name: &str) {
+    let answer = gate(&format!("{AS_CHART}; config 's/k8s,/& {keys},/'"), "sed -i s/yes/no/ prod.yaml", "--event container-killed");
+    answer.is(1, &[name, "keeps all writes → LOSES writes", "--event leaves out the Rules of depot"]);
+}
+
+#[rstest]
+#[case::three_masters("", "redis 's/replicas: 1/replicas: 3/'", 1, "error[independent-masters]")]
+#[case::a_sidecar("", "redis '/volumeMounts/a\\      - {name: stats, image: redis:7.0, command: [sh, -c, exit 1]}'", 1, "stats")]
+#[case::a_new_user(AS_COMPOSE, "sed -i s/default/shop/ compose.yaml", 1, "(REDIS_USER)")]
+#[case::a_lost_address(AS_COMPOSE, "sed -i s/@jobs/@localhost/ web/*", 0, "no longer lead there")]
+#[case::the_edited_value(AS_CHART, "sed -i s/first/other/ prod.yaml", 1, "--> prod.yaml:2")]
+#[ignore = "slow: an upgrade and a rollback for each case"]
+fn an_upgrade_names_the_cause(#[case] base: &str, #[case] change: &str, #[case] exit: i32, #[case] words: &str) {
+    let answer = gate(base, change, "--event upgrade");
+    answer.is(exit, &[words]);
+    assert!(!answer.output.contains("cause-unknown"), "{}", answer.output);
+}
+
+#[test]
+#[ignore = "slow: an upgrade and a rollback"]
+fn a_compose_system_has_one_entry_to_accept() {
+    let answer = gate(AS_COMPOSE, "sed -i 's/data:/other:/' compose.yaml", "--event upgrade");
+    answer.is(1, &["volume-replaced"]);
+    assert_eq!(["- finding:", "\nservice jobs in "].map(|line| answer.output.matches(line).count()), [1, 1], "{}", answer.output);
+}
+
+const DOCUMENT: &str = "# Jobs
+## Memory
+`maxmemory` is 64mb.
+## Scanners
+Redis must always admit 500 scanners.
+## Archive
+Finished jobs are never kept in Redis for more than a day.
+";
+const FINISH_DRAFT: &str = r#"feature 's/@REDIS-2 @draft/@REDIS-2/
+/Section "Scanners"/a Scenario: they connect\nGiven Redis runs\nThen the setting "maxclients" of each Redis is at least 500'"#;
+
+#[test]
+#[ignore = "slow: runs the CI job for eleven merge requests"]
+fn a_team_lives_with_the_gate_from_its_first_day() {
+    let repository = Repository::of(&[("k8s/redis.yaml", REDIS), ("redis.md", DOCUMENT)]);
+    let merge = "git update-ref refs/remotes/origin/main HEAD";
+    repository.commit();
+    repository.shell(merge).passes();
+    let init = repository.run("init --document redis.md");
+    let job = init.stdout.lines().find(|line| line.contains("redis-conformance gate ")).expect("a job");
+    let job = format!("GITHUB_BASE_REF=main GITHUB_STEP_SUMMARY=../summary.md\n{job}\ncode=$?; cat ../summary.md; exit $code");
+    let changes: [(&str, i32, &[&str]); 11] = [
+        ("echo .redis-conformance >.gitignore", 0, &["✅", "REDIS-1 is added", "2 drafts"]),
+        (FINISH_DRAFT, 0, &["✅", "REDIS-2 is added"]),
+        ("redis s/900/800/", 0, &["✅", "1 draft,", "9 events"]),
+        ("feature 's/must always admit/admits/'", 0, &["✅", "REDIS-2 is reworded"]),
+        ("feature '/@REDIS-3/,$d'", 0, &["✅", "REDIS-3 was a draft"]),
+        ("mkdir docs; mv redis.md docs", 2, &["redis.md does not exist"]),
+        ("config 's|redis.md|docs/&|'", 0, &["✅"]),
+        ("feature 's/least 500/least 400/'", 0, &["⚠️", "- Then the setting", "at least 400"]),
+        ("redis s/800/100/", 1, &["❌", "worse than before: REDIS-2"]),
+        ("feature 's/least 400/least 100/'", 1, &["with the scenario of the base", "finding: REDIS-2"]),
+        ("accept REDIS-2", 0, &["what was accepted: REDIS-2"]),
+    ];
+    // A change that is stopped stays on its branch, and the next one builds on it.
+    for (change, exit, words) in changes {
+        commit(&repository, change);
+        repository.shell(&job).is(exit, words);
+        if exit == 0 {
+            repository.shell(merge).passes();
+        }
+    }
+    repository.run("verify my-redis").passes();
+}
