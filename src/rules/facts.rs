@@ -6,7 +6,7 @@ use crate::{
         applications::Usage,
         compose::{Names, in_compose_words},
         roles,
-        roles::{Server, Setting},
+        roles::{Command, Script, Server, Setting},
     },
     rules::logs,
     survival::{
@@ -102,12 +102,28 @@ impl<'a> Facts<'a> {
             .or_else(|| self.mention(server, &["sentinel monitor"]))
     }
 
-    /// The first line of [`Self::lines`] with one of these lower-case texts.
+    /// What the init containers of a server run, and then its own container.
+    pub(super) fn scripts(&self, server: &Server) -> Vec<Script<'a>> {
+        self.container(server).map(|container| Script::up_to(self.set, &container)).unwrap_or_default()
+    }
+
+    /// Whether such a command runs, or may run, when the pod of a server starts.
+    pub(super) fn may_run(&self, server: &Server, is_wanted: impl Fn(&Command) -> bool) -> bool {
+        self.scripts(server).iter().flat_map(Script::at_start).any(is_wanted)
+    }
+
+    /// Whether a command or a mounted file has one of these settings. It is then unknown whether the server lacks it.
+    pub(super) fn may_set(&self, server: &Server, settings: &[&str]) -> bool {
+        self.scripts(server).iter().any(|script| settings.iter().any(|setting| !script.lines_with(setting).is_empty()))
+    }
+
+    /// The first line of [`Self::lines`] with one of these lower-case texts. It only chooses the line to show, and decides nothing.
     pub(super) fn mention(&self, server: &Server, texts: &[&str]) -> Option<Place> {
         self.lines(server).into_iter().find(|(line, _)| logs::has_any(&line.to_lowercase(), texts)).map(|(_, place)| place)
     }
 
     /// The commands, hooks and mounted files of the server and of its init containers, without comments. They may hold secrets.
+    /// They are the text that a repair edits. A rule decides from [`Self::scripts`].
     pub(crate) fn lines(&self, server: &Server) -> Vec<(String, Place)> {
         let containers = self.workload(server).into_iter().flat_map(|workload| workload.containers());
         let mut lines = Vec::new();

@@ -8,6 +8,7 @@ mod connections;
 mod consequences;
 mod context;
 pub(crate) mod crash;
+mod data_files;
 mod draft;
 mod explanation;
 mod facts;
@@ -73,6 +74,8 @@ struct Rule {
     check: fn(&Facts<'_>) -> Option<Explanation>,
     /// The same for something that the manifests declare at one end only.
     explain_end: fn(&Facts<'_>, &LooseEnd<'_>) -> Option<Explanation>,
+    /// The part of `check` that timing or the scheduler decides, with its event. A run of that event cannot refute it.
+    race: fn(&Facts<'_>) -> Option<Explanation>,
     /// The events at which only a run can show that Redis keeps its data, if this cause is predicted.
     doubts: &'static [Event],
     /// Changes of a healthy set under which `predict` or `check` fires, and under which it nearly does. See `checks/tests.rs`.
@@ -98,6 +101,7 @@ impl Rule {
         explain_sign: |_, _| None,
         check: |_| None,
         explain_end: |_, _| None,
+        race: |_| None,
         doubts: &[],
         example: None,
         repair: None,
@@ -182,7 +186,7 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
     let confirmed = drafts.len();
     for rule in causes::RULES {
         // An operator configures its servers while they run, so their manifests predict nothing.
-        let predictions = if observation.operator.is_some() { Vec::new() } else { (rule.predict)(facts) };
+        let predictions = if observation.operator.is_some() { Vec::new() } else { irrefutable(rule, facts) };
         for risk in predictions.into_iter().map(Explanation::predicted).chain((rule.inspect)(facts, observation)) {
             let is_known = drafts[..confirmed].iter().any(|known| known.is(rule) && known.finding.subject == risk.subject);
             // At an upgrade the settings that were read are those of the old manifests.
@@ -198,6 +202,15 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
             }
         }
     }
+}
+
+/// The predictions of a rule that stand although a run did not show them.
+fn irrefutable(rule: &Rule, facts: &Facts<'_>) -> Vec<Explanation> {
+    let mut predictions = (rule.predict)(facts);
+    if let Some(race) = (rule.race)(facts).filter(|race| race.impact != Impact::Hint) {
+        predictions.push(Explanation { why: format!("{}. A run can miss this by chance", race.why), ..race });
+    }
+    predictions
 }
 
 /// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds those of its connections.

@@ -131,7 +131,7 @@ fn tries_to_keep_data(facts: &Facts<'_>, loss: &Draft) -> bool {
     let image = facts.object().map(|object| object.place_of(&format!("{}/image", server.id.pointer)));
     let is_default = !server.id.image.is_official() && server.config.setting("appendonly").map(|setting| &setting.place) == image.as_ref();
     server.config.is_on("appendonly", false) && !is_default
-        || facts.mention(server, &["appendonly yes"]).is_some()
+        || facts.may_set(server, &["appendonly yes"])
         || !loss.is(&snapshot_only::RULE) && has_volume()
 }
 

@@ -1,6 +1,6 @@
 //! Whether labels match a selector, as controllers, Services, budgets, policies and the scheduler decide it.
 
-use super::json::{list, map, text};
+use super::json::{labels, list, map, text};
 use serde_json::{Map, Value};
 
 /// Whether a label selector (`matchLabels`, `matchExpressions`) matches; an empty one matches everything, none (null) nothing.
@@ -39,6 +39,13 @@ pub fn meets(requirement: &Value, labels: &Map<String, Value>) -> bool {
         "Lt" => numbers().is_some_and(|(label, bound)| label < bound),
         _ => false,
     }
+}
+
+/// Whether a pod or its template has an anti-affinity or a spread constraint that selects its own labels.
+pub(crate) fn is_spread(pod: &Value) -> bool {
+    let rules = map(pod, "/spec/affinity/podAntiAffinity").values().flat_map(|rules| list(rules, ""));
+    let mut terms = rules.map(|rule| rule.get("podAffinityTerm").unwrap_or(rule)).chain(list(pod, "/spec/topologySpreadConstraints"));
+    terms.any(|term| matches(&term["labelSelector"], labels(pod)))
 }
 
 #[cfg(test)]

@@ -32,16 +32,19 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let is_plain = server.config.files.is_empty() && facts.known("include", "").is_some() && facts.mention(server, &[".conf"]).is_none();
-    is_plain.then(|| unread(facts, server, "no argument names it"))?.map(|unread| unread.rests_on(Facts::image_source(server)))
+    let is_plain = server.config.files.is_empty() && facts.known("include", "").is_some();
+    let found = is_plain.then(|| unread(facts, server, "no argument names it"))??;
+    let may_be_passed = facts.may_run(server, |command| command.arguments().iter().any(|word| word.ends_with(".conf")));
+    (!may_be_passed && server.config.missing.is_empty()).then(|| found.rests_on(Facts::image_source(server)))
 }
 
 /// A mounted config file of a server that reads none of them. Beside one that is read, a spare file may be for another role.
 fn unread(facts: &Facts<'_>, server: &Server, proof: &str) -> Option<Explanation> {
     let mut files = facts.set.mounted_files(&facts.container(server)?);
     files.retain(|file| !file.path.ends_with(".sh") && is_config(&file.content));
+    files.first()?;
     // `--include` and standard input leave `config_file` empty.
-    let reads_one = facts.mention(server, &["--include"]).is_some()
+    let reads_one = facts.may_run(server, |command| command.is_given("include"))
         || files
             .iter()
             .any(|file| server.config.files.contains(&file.path) || settings(server).any(|setting| file.has_line(&setting.place)));

@@ -1,7 +1,10 @@
 //! Redis may not write to its data directory.
 
 use crate::{
-    manifest::{Edit, gives_disks, roles::Volume},
+    manifest::{
+        Edit, gives_disks,
+        roles::{Command, Volume},
+    },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{Event, view::ProblemKind, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
@@ -71,7 +74,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         return (is_other && facts.is_persistent()).then(|| facts.warn_at("securityContext/runAsUser", why).fix(FOR_COMPOSE));
     }
     let is_claim = matches!(facts.redis.data.volume, Volume::Claim { .. } | Volume::Template { .. });
-    let is_given = facts.value("securityContext/fsGroup").is_some() || facts.mention(&facts.redis.server, &["chown", "chmod"]).is_some();
+    let is_given = facts.value("securityContext/fsGroup").is_some() || facts.may_run(&facts.redis.server, changes_permissions);
     let why = format!("user {user} may not be allowed to write to a new disk: there is no fsGroup");
     (is_claim && !is_given).then(|| facts.warn_at("securityContext/runAsUser", why))
 }
@@ -110,12 +113,23 @@ fn lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
     let provisioner = facts.set.named("StorageClass", "", class).and_then(|class| class.str_at("/provisioner"));
     let is_changed = facts.value("securityContext/runAsUser").is_some()
         || workload.object.at(&format!("{}/subPath", data.mount)).is_some()
-        || facts.mention(server, &["chown", "chmod", "lost+found", "exec ", "sh -c"]).is_some();
+        || facts.may_run(server, |command| changes_permissions(command) || command.is_given("lost found"))
+        || starts_by_script(facts);
     let group = facts.needed_group().filter(|_| !is_changed && data.dir == data.mount_path && facts.is_persistent())?;
     let why =
         format!("Redis would not be allowed to write to a disk of class {class}: its image leaves a directory with lost+found to root");
     gives_disks(class, provisioner)
         .then(|| facts.warn_at("image", why).fix(format!("Set `fsGroup: {group}` in the pod's `securityContext`.")))
+}
+
+/// The program may also be an argument of `find` or `xargs`.
+fn changes_permissions(command: &Command) -> bool {
+    ["chown", "chmod"].iter().any(|program| command.program() == *program || command.has_argument(program))
+}
+
+/// The entry point gives up root only if it starts Redis itself.
+fn starts_by_script(facts: &Facts<'_>) -> bool {
+    facts.scripts(&facts.redis.server).last().is_some_and(|script| script.start.iter().any(|command| command.is_followed))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

@@ -1,8 +1,17 @@
 //! A data file is gone at the next start.
 
 use crate::{
-    manifest::{Edit, Place},
-    rules::{Facts, Rule, context::Context, explanation::Explanation, logs},
+    manifest::{
+        Edit,
+        roles::{Command, Script},
+    },
+    rules::{
+        Facts, Rule,
+        context::Context,
+        data_files::{self, DataFiles, Effect},
+        explanation::Explanation,
+        logs,
+    },
     survival::{Event, wordings::Logged},
     verdicts::finding::Finding,
 };
@@ -16,8 +25,8 @@ pub(super) const RULE: Rule = Rule {
     check,
     doubts: Event::ALL,
     example: Some([
-        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/dump.rdb']}]}",
-        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/temp-1.tmp']}]}",
+        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/dump.rdb'], volumeMounts: [{name: data, mountPath: /data}]}]}",
+        "pod: {initContainers: [{name: tidy, image: busybox, command: [sh, -c, 'rm -f /data/temp-1.tmp'], volumeMounts: [{name: data, mountPath: /data}]}]}",
     ]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -35,38 +44,46 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     };
     let listed = |files: &Option<Vec<String>>| files.iter().flatten().any(|path| path.contains(file));
     let directory = shard.persistence.directory.as_str();
-    let removal = context.facts.lines(context.server()).into_iter().find(|(line, _)| {
-        let words = || line.split([' ', ';', '&', '\'', '"']);
-        let names: &[&str] = if shard.persistence.append_only { &[file, "appendonly", ".aof"] } else { &[file, ".rdb"] };
-        words().any(|word| matches!(word, "rm" | "/bin/rm" | "mv" | "unlink" | "-delete"))
-            && words().any(|word| {
-                logs::has_any(word, names) || word.ends_with("/*") && !word.starts_with("/tmp") || word.trim_end_matches('/') == directory
-            })
-    });
+    let server = context.server();
+    let mut names = if shard.persistence.append_only { data_files::append_only(server) } else { Vec::new() };
+    names.push(file.to_owned());
+    let files = |script: &Script<'_>| DataFiles::named(context.facts, server, directory, &names, script);
+    let removal = context.facts.scripts(server).iter().find_map(|script| first_with(Effect::Moves, script, &files(script)?));
     let is_gone = if shard.persistence.append_only {
         proof.is_some() || listed(&shard.files_before) && removal.is_some()
     } else {
         removal.is_some() || !listed(&shard.files_after)
     };
     let why = format!("Redis wrote the {kind} {file} in {directory}, and it was gone at the next start");
-    is_gone.then(|| context.explain(why).at(removal.map(|(_, place)| place)).quote(proof))
+    is_gone.then(|| context.explain(why).at(removal.map(|command| command.place)).quote(proof))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (_, place) = removal(facts).filter(|_| facts.is_persistent())?;
-    Some(facts.warn("a script removes a data file at each start").at(place))
+    let command = facts.is_persistent().then(|| removal(facts))??;
+    Some(facts.warn("a script removes a data file at each start").at(command.place))
 }
 
+/// Only where the line has one `rm`, so that no other is taken for it.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (command, place) = removal(facts)?;
-    Some(vec![Edit::replace(&place, "", &command, "true")])
+    let command = removal(facts).filter(|command| command.program() == "rm")?;
+    let lines = facts.lines(&facts.redis.server);
+    for (line, place) in lines.iter().filter(|(_, place)| place.file == command.place.file && place.line == command.place.line) {
+        let written: Vec<&str> = line.split([';', '&']).map(str::trim).filter(|part| part.split(' ').any(|word| word == "rm")).collect();
+        if let [only] = written[..]
+            && only.starts_with("rm ")
+        {
+            return Some(vec![Edit::replace(place, "", only, "true")]);
+        }
+    }
+    None
 }
 
 /// A command that removes a snapshot or an append-only file.
-fn removal(facts: &Facts<'_>) -> Option<(String, Place)> {
-    // Redis writes to `temp-…` before it renames the file.
-    let is_data = |word: &str| !word.contains("temp-") && logs::has_any(word, &["dump.rdb", "*.rdb", "appendonly", "/data/*"]);
-    let removes = |command: &&str| command.starts_with("rm ") && command.split(' ').any(is_data);
-    let lines = facts.lines(&facts.redis.server);
-    lines.iter().find_map(|(line, place)| Some((line.split([';', '&']).map(str::trim).find(removes)?.to_owned(), place.clone())))
+fn removal(facts: &Facts<'_>) -> Option<Command> {
+    facts.scripts(&facts.redis.server).iter().find_map(|script| first_with(Effect::Removes, script, &DataFiles::all(facts, script)?))
+}
+
+/// The first command that has at least this effect on the files.
+fn first_with(effect: Effect, script: &Script<'_>, files: &DataFiles) -> Option<Command> {
+    script.start.iter().chain(&script.post_start).chain(&script.pre_stop).find(|command| files.effect_of(command) >= effect).cloned()
 }

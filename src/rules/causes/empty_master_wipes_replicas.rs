@@ -4,6 +4,7 @@ use crate::{
     manifest::{Edit, applications::Use, roles::Volume},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
+        Event,
         view::{Member, View},
         wordings::Logged,
     },
@@ -18,6 +19,7 @@ pub(in crate::rules) const RULE: Rule = Rule {
     fix: "Give the master persistent data, or delay its restart until a replica is promoted.",
     confirm,
     check,
+    race,
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  appendonly no\n  save \"\"",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: save \"\"",
@@ -73,6 +75,13 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     is_forgetful.then(|| {
         facts.warn_of("save", "a master that restarts before the Sentinels notice would wipe its replicas: it writes nothing to disk")
     })
+}
+
+/// The restart races with the failover, unless the start waits or asks the Sentinels.
+fn race(facts: &Facts<'_>) -> Option<Explanation> {
+    let found = check(facts)?;
+    let waits = facts.may_run(&facts.redis.server, |command| command.program() == "sleep");
+    (!waits && !super::second_master::asks_sentinels(facts)).then(|| found.of_event(Event::ContainerKilled))
 }
 
 /// The append-only file helps only on a volume that outlives the pod. A cache that turns all persistence off means it.

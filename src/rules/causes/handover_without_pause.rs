@@ -42,10 +42,8 @@ pub(super) fn lossy_handover(facts: &Facts<'_>, observation: &Observation) -> Op
             && shard.writes.iter().any(|writes| writes.outcome == WriteOutcome::Lost)
     })?;
     observation.views.iter().flat_map(View::masters).find(|(master, _)| master.pod != shard.pod)?;
-    let (command, hook) = (
-        in_pod(facts, server, |own| facts.mention(own, &["sentinel failover "])),
-        in_pod(facts, server, |own| facts.field(own, "lifecycle/preStop")),
-    );
+    let (command, hook) =
+        (in_pod(facts, server, |own| failover_command(facts, own)), in_pod(facts, server, |own| facts.field(own, "lifecycle/preStop")));
     let request = observation.logged(Logged::FailoverRequested);
     // A Sentinel that logs to a file, or only warnings, does not show the request.
     let place = if observation.logged(Logged::SentinelId).is_some() { request.and(command.or(hook)) } else { hook.and(command) }?;
@@ -56,4 +54,11 @@ pub(super) fn lossy_handover(facts: &Facts<'_>, observation: &Observation) -> Op
 /// The first line that is found for the server or for a Sentinel beside it.
 fn in_pod(facts: &Facts<'_>, server: &Server, find: impl Fn(&Server) -> Option<Place>) -> Option<Place> {
     facts.roles.servers().filter(|other| other.id.workload == server.id.workload).find_map(find)
+}
+
+/// The line of a hook or a trap that asks for a failover.
+fn failover_command(facts: &Facts<'_>, server: &Server) -> Option<Place> {
+    let script = facts.scripts(server).pop()?;
+    let command = script.pre_stop.iter().chain(script.at_start()).find(|command| command.is_given("sentinel failover"))?;
+    Some(command.place.clone())
 }

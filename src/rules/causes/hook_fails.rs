@@ -4,6 +4,7 @@ use crate::{
     manifest::{
         Container,
         json::{list, text},
+        roles::{Command, commands_of},
     },
     rules::{
         Facts, Rule, StandIn,
@@ -32,6 +33,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     explain_sign(context.facts, signs::all(context.observation).iter().find(is_its)?)
 }
 
+/// Of a script, only the name is known here.
+fn may_shut_down(command: &Command) -> bool {
+    command.is_given("shutdown") || command.words.iter().any(|word| word.ends_with("shutdown.sh"))
+}
+
 fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::FailedHook(hook, warning) = sign.kind else { return None };
     let (code, error) = outcome(&warning.message);
@@ -50,9 +56,8 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
         );
     }
     // A hook that shuts Redis down is killed with its container.
-    let mut words = list(container.json, "/lifecycle/preStop/exec/command").iter().filter_map(|word| word.as_str());
-    let ends_itself =
-        words.any(|word| word.to_lowercase().contains("shutdown")) && matches!((code, error), (Some("137"), _) | (None, None));
+    let commands = commands_of(list(container.json, "/lifecycle/preStop/exec/command"));
+    let ends_itself = commands.iter().any(may_shut_down) && matches!((code, error), (Some("137"), _) | (None, None));
     // When all pods stop at once, none can take over.
     let has_no_peer = sign.observation.event.is_some_and(|event| event.spec().needs == Needs::SeveralPods);
     let explanation = explanation.hint_if(ends_itself || has_no_peer);

@@ -48,5 +48,5 @@ fn starts_by_entry_point(facts: &Facts<'_>) -> bool {
         container.items("command").next().is_none()
             && (first.starts_with('-') || first.ends_with(".conf") || first.ends_with("redis-server"))
     });
-    is_direct || facts.mention(server, &["docker-entrypoint.sh"]).is_some()
+    is_direct || facts.may_run(server, |command| command.program() == "docker-entrypoint.sh")
 }

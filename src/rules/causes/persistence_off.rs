@@ -1,7 +1,7 @@
 //! Redis writes nothing to disk.
 
 use crate::{
-    manifest::{Edit, Object},
+    manifest::{Edit, Object, roles::Command},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     verdicts::finding::Finding,
 };
@@ -35,7 +35,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 /// Adds the fix that turns on the append-only file, which the manifests may already try to do.
 pub(super) fn advise_append_only(context: &Context<'_>, explanation: Explanation) -> Explanation {
-    let fix = match context.facts.mention(context.server(), &["appendonly yes"]) {
+    let is_written = context.facts.may_set(context.server(), &["appendonly yes"]);
+    let fix = match context.facts.mention(context.server(), &["appendonly yes"]).filter(|_| is_written) {
         Some(place) => {
             RULE.fix.replace("set `appendonly yes`", &format!("make Redis use the `appendonly yes` at {place}, which has no effect"))
         }
@@ -45,10 +46,15 @@ pub(super) fn advise_append_only(context: &Context<'_>, explanation: Explanation
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let may_save = facts.has_shutdown_flag("save")
-        || facts.value("lifecycle/preStop").is_some_and(|hook| hook.to_string().to_lowercase().replace("nosave", "").contains("save"));
-    let is_unused = facts.persistence()? == (false, false) && facts.redis.data.volume.outlives_the_pod() && !may_save;
+    let is_unused = facts.persistence()? == (false, false) && facts.redis.data.volume.outlives_the_pod() && !may_save(facts);
     is_unused.then(|| facts.warn_of("save", "the volume keeps nothing: appendonly is off and save is empty").endangers_data())
+}
+
+/// Whether Redis or its hook may write a snapshot when the pod stops.
+fn may_save(facts: &Facts<'_>) -> bool {
+    let is_unread = |command: &Command| !command.is_followed && command.program().ends_with("sh");
+    let mut hook = facts.scripts(&facts.redis.server).into_iter().flat_map(|script| script.pre_stop);
+    facts.has_shutdown_flag("save") || hook.any(|command| command.is_given("save") || command.is_given("bgsave") || is_unread(&command))
 }
 
 /// Turns the append-only file on, unless Redis would then ignore a backup that the manifests restore.

@@ -16,6 +16,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `strategy.type` to `Recreate`. A StatefulSet also covers deleted pods.",
     confirm,
     check,
+    race: |facts| Some(check(facts)?.of_event(Event::Rollout)),
     doubts: &[Event::Rollout],
     example: Some(["kind: Deployment", "kind: Deployment\nspec: {strategy: {type: Recreate}}"]),
     repair: Some(repair),

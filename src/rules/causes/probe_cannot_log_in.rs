@@ -1,7 +1,9 @@
 //! A probe or a healthcheck has another password than Redis.
 
-use crate::rules::{Facts, Rule, explanation::Explanation};
-use serde_json::Value;
+use crate::{
+    manifest::roles::Command,
+    rules::{Facts, Rule, explanation::Explanation},
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "probe-cannot-log-in",
@@ -26,20 +28,18 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 fn explain(facts: &Facts<'_>, probe: &str, password: Option<&str>) -> Option<Explanation> {
-    let (needs_pong, command) = (facts.needs_pong(probe)?, facts.value(probe)?["exec"]["command"].as_array()?);
-    let has_shell = command.iter().filter_map(Value::as_str).any(|word| word.ends_with("sh"));
-    let command = command.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" ");
-    let mut words = command.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
-    let given = words.find(|word| ["-a", "--pass"].contains(word)).and_then(|_| words.next());
+    let needs_pong = facts.needs_pong(probe)?;
+    let commands = facts.probe_commands(probe);
+    let has_shell = commands.first()?.is_followed;
+    let arguments = commands.iter().find(|command| command.is_redis_cli())?.arguments();
+    let given = arguments.iter().map(String::as_str).skip_while(|word| !["-a", "--pass"].contains(word)).nth(1);
     let has_variable =
         facts.set.environment(&facts.container(&facts.redis.server)?).iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
     let is_compose = facts.is_compose(&facts.redis.server);
     let unfilled = given.filter(|given| Some(*given) != password).and_then(|given| unfilled(facts, given, has_shell));
     let what = match given {
         _ if let Some(what) = &unfilled => what.as_str(),
-        _ if command.contains(['$', '@']) || password.is_none_or(|password| command.contains(password)) || command.contains("AUTH") => {
-            return None;
-        }
+        _ if password.is_none_or(|password| commands.iter().any(|command| may_log_in(command, password))) => return None,
         Some(_) => "another password than Redis",
         // A probe that only shows that the process runs is common, and harmless unless something waits for it.
         None if !has_variable && is_compose && facts.object()?.is_awaited() => "no password",
@@ -48,6 +48,12 @@ fn explain(facts: &Facts<'_>, probe: &str, password: Option<&str>) -> Option<Exp
     let name = if is_compose { "healthcheck" } else { probe };
     let effect = if needs_pong { "never passes" } else { "passes whatever state Redis is in" };
     Some(facts.warn_at(probe, format!("the {name} gets NOAUTH and {effect}: it has {what}")))
+}
+
+/// Whether a command has the password, an unknown value, a URL with a login, or another way to log in.
+fn may_log_in(command: &Command, password: &str) -> bool {
+    let has_login = |word: &String| word == password || word.contains(['$', '@']) || word.contains("CLI_AUTH=");
+    command.is_given("AUTH") || command.arguments().iter().any(has_login)
 }
 
 /// What a probe has in place of the password, if that is a variable of the container which nothing fills in.

@@ -33,8 +33,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_strict =
-        facts.is_persistent() && facts.needs_pong("livenessProbe")? && facts.mention(&facts.redis.server, &["misconf"]).is_none();
+    let is_strict = facts.is_persistent()
+        && facts.needs_pong("livenessProbe")?
+        && !facts.probe_commands("livenessProbe").iter().any(|command| command.is_given("MISCONF"));
     is_strict
         .then(|| facts.warn_at("livenessProbe", "the liveness probe would restart Redis while its volume is full: it accepts only PONG"))
 }

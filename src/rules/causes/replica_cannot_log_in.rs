@@ -41,9 +41,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let follows = facts.redis.replicates || facts.is_watched();
     let lacks_login = follows && facts.redis.password.is_some() && facts.known("masterauth", "")?.is_empty();
-    let is_mentioned = || facts.mention(&facts.redis.server, &["masterauth", "primaryauth"]).is_some();
+    let may_be_set = || facts.may_set(&facts.redis.server, &["masterauth", "primaryauth"]);
     let source = Source::inferred("the master has a password too, and nothing sets masterauth later");
-    (lacks_login && !is_mentioned()).then(|| {
+    (lacks_login && !may_be_set()).then(|| {
         facts.warn_of("requirepass", "a replica could not log in to its master: there is a password and no masterauth").fails(source)
     })
 }

@@ -13,6 +13,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `strategy.type` to `Recreate`.",
     confirm,
     check,
+    race: |facts| Some(check(facts)?.of_event(Event::Rollout)),
     doubts: &[Event::Rollout],
     example: Some([
         "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru",

@@ -1,7 +1,7 @@
 //! More than one Redis of a replicated set stays master.
 
 use crate::{
-    manifest::{Edit, Place},
+    manifest::{Edit, Place, roles::Command},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{Event, result::SymptomKind, view::ProblemKind},
     verdicts::finding::Finding,
@@ -45,36 +45,24 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 /// Whether a command that runs at the start asks a Sentinel. Their port in a config file, or their own start script, does not count.
-fn asks_sentinels(facts: &Facts<'_>) -> bool {
-    let server = &facts.redis.server;
-    let containers = facts.workload(server).into_iter().flat_map(|workload| workload.containers());
-    let (mut open, mut files) = (Vec::new(), Vec::new());
-    for container in containers.filter(|container| container.init || container.pointer == server.id.pointer) {
-        let words = ["command", "args", "lifecycle/postStart/exec/command"].into_iter().flat_map(|field| container.items(field));
-        open.push(words.filter_map(|(_, word)| word.as_str()).collect::<Vec<_>>().join(" "));
-        files.extend(facts.set.mounted_files(&container));
-    }
-    // The entry point of a vendor's image may run any mounted file.
-    open.extend(files.extract_if(.., |_| facts.redis.hidden_start.is_some()).map(|file| file.content));
-    while let Some(text) = open.pop() {
-        for line in text.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
-            if is_question(&line.to_lowercase()) {
-                return true;
-            }
-            let is_named = |path: &str| {
-                let (folder, name) = path.rsplit_once('/').unwrap_or_default();
-                line.contains(name) || ["/*", "/$"].iter().any(|any| line.contains(&format!("{folder}{any}")))
-            };
-            open.extend(files.extract_if(.., |file| is_named(&file.path)).map(|file| file.content));
-        }
-    }
-    false
+pub(super) fn asks_sentinels(facts: &Facts<'_>) -> bool {
+    facts.may_run(&facts.redis.server, is_question)
 }
 
-fn is_question(line: &str) -> bool {
-    let has_any = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
-    has_any(&["get-master-addr", "get-primary-addr", "sentinel master ", "sentinel masters", "sentinel primary ", "info sentinel"])
-        || line.contains("26379") && has_any(&["-cli", "nc ", "/dev/tcp", ":26379"]) && !has_any(&[" ping", "nc -z"])
+fn is_question(command: &Command) -> bool {
+    const QUESTIONS: &[&str] = &[
+        "get-master-addr-by-name",
+        "get-primary-addr-by-name",
+        "sentinel master",
+        "sentinel masters",
+        "sentinel primary",
+        "info sentinel",
+    ];
+    let has_address = command.words.iter().chain(&command.output).any(|word| word.ends_with(":26379") || word.ends_with("/26379"));
+    let has_port = (command.is_redis_cli() || command.program() == "nc") && command.has_argument("26379");
+    let only_waits = command.has_argument("ping") || command.arguments().iter().any(|word| word.starts_with("-z"));
+    let connects = (has_address || has_port) && !only_waits;
+    connects || QUESTIONS.iter().any(|question| command.is_given(question))
 }
 
 pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

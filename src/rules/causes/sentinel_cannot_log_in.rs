@@ -41,14 +41,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             return None;
         };
         let required = peer.config.setting("requirepass").filter(|required| required.values.iter().any(|value| !value.is_empty()))?;
-        if facts.mention(server, &["auth-user", "sentinel-user"]).is_some() {
+        if facts.may_set(server, &["auth-user", "sentinel-user"]) {
             return None;
         }
         let (fault, place) = match Facts::sentinel_setting(server, setting) {
             Some(given) if !given.open && !required.open && given.values.last() != required.values.last() => {
                 ("has another password", given.place.clone())
             }
-            None if setting == "auth-pass" && facts.mention(server, &[setting]).is_none() => ("is missing", facts.monitor_line(server)?),
+            None if setting == "auth-pass" && !facts.may_set(server, &[setting]) => ("is missing", facts.monitor_line(server)?),
             _ => return None,
         };
         let why = format!("the Sentinels cannot log in to {whom}: `sentinel {setting}` {fault}");
@@ -63,7 +63,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     facts.redis.password.as_ref()?;
-    let has_login = |server| facts.mention(server, &["auth-pass"]).is_some() || Facts::sentinel_setting(server, "auth-pass").is_some();
+    let has_login = |server| facts.may_set(server, &["auth-pass"]) || Facts::sentinel_setting(server, "auth-pass").is_some();
     let sentinel = facts.sentinels().into_iter().find(|sentinel| !sentinel.monitors.is_empty() && !has_login(&sentinel.server))?;
     let why = "the Sentinels could not log in to the master: `sentinel auth-pass` is missing";
     Some(Explanation::new(&sentinel.server, why).at(facts.monitor_line(&sentinel.server)).fails(Source::inferred("nothing sets it later")))

@@ -26,7 +26,7 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let resolves = context.facts.mention(context.server(), &["resolve-hostnames yes"]).is_some();
+    let resolves = context.facts.may_set(context.server(), &["resolve-hostnames yes"]);
     super::container_does_not_start::logged(context, Logged::UnresolvedMaster).filter(|_| !resolves)
 }
 
@@ -50,7 +50,7 @@ fn unresolved<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
     let resolves = |server: &Server| {
         Facts::sentinel_setting(server, "resolve-hostnames").is_some()
             || server.config.has_unknown_lines()
-            || facts.mention(server, &["resolve-hostnames"]).is_some()
+            || facts.may_set(server, &["resolve-hostnames"])
     };
     let mut sentinels = facts.sentinels().into_iter().filter(|sentinel| !resolves(&sentinel.server));
     sentinels.find_map(|sentinel| Some((&sentinel.server, sentinel.monitors.iter().find(|monitor| is_name(&monitor.host))?)))

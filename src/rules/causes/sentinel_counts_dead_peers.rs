@@ -1,7 +1,10 @@
 //! Replaced Sentinels still count towards the majority.
 
 use crate::{
-    manifest::{Edit, roles::Server},
+    manifest::{
+        Edit,
+        roles::{Server, has_words},
+    },
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         observation::Observation,
@@ -84,12 +87,10 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
             file.starts_with("/tmp/") || !file.starts_with(&facts.redis.data.mount_path) || !facts.redis.data.volume.outlives_the_pod()
         };
         let is_own = server.id.workload == facts.redis.server.id.workload;
-        // A new id at a known address replaces the old one.
-        let is_stable = |line: &str| line.contains("sentinel announce-ip") && line.contains("name") && !line.contains("hostname -i");
         is_own
-            && !facts.lines(server).iter().any(|(line, _)| is_stable(&line.to_lowercase()))
+            && !announces_name(facts, server)
             && server.config.files.first().is_some_and(is_temporary)
-            && facts.mention(server, &["myid"]).is_none()
+            && !facts.may_set(server, &["myid"])
             && Facts::sentinel_setting(server, "myid").is_none()
     };
     let server = &facts.sentinels().into_iter().find(|sentinel| forgets(&sentinel.server))?.server;
@@ -97,6 +98,12 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         Explanation::new(server, "a replaced Sentinel may get a new id, and the others would still count the old one")
             .at(facts.monitor_line(server)),
     )
+}
+
+/// A new id at a known address replaces the old one.
+fn announces_name(facts: &Facts<'_>, server: &Server) -> bool {
+    let mut lines = facts.scripts(server).into_iter().flat_map(|script| script.lines_with("sentinel announce-ip"));
+    lines.any(|line| line.to_lowercase().contains("name") && !has_words(&line, "hostname i"))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

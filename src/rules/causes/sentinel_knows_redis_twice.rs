@@ -66,7 +66,7 @@ fn monitor_by_name<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
     let mut monitors =
         facts.sentinels().into_iter().flat_map(|sentinel| sentinel.monitors.iter().map(|monitor| (&sentinel.server, monitor)));
     let found = monitors.find(|(_, monitor)| facts.pods() > 1 && monitor.host.starts_with(&first_pod))?;
-    let announces_address = facts.known("replica-announce-ip", "") == Some("")
-        && facts.mention(server, &["replica-announce-ip", "slave-announce-ip"]).is_none();
+    let announces_address =
+        facts.known("replica-announce-ip", "") == Some("") && !facts.may_set(server, &["replica-announce-ip", "slave-announce-ip"]);
     announces_address.then_some(found)
 }

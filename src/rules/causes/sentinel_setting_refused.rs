@@ -113,7 +113,7 @@ fn describe(setting: &Setting, fault: &Fault<'_>) -> (String, String) {
 }
 
 fn is_rewritten(facts: &Facts<'_>, server: &Server) -> bool {
-    facts.lines(server).iter().flat_map(|(line, _)| line.split([' ', '|', '('])).any(|word| ["sed", "awk", "perl"].contains(&word))
+    facts.may_run(server, |command| ["sed", "awk", "perl"].contains(&command.program()))
 }
 
 /// The first line that is wrong whatever a script fills in.
@@ -132,12 +132,12 @@ fn refused<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Setting, Fault<'a>)
             settings.iter().filter_map(|line| line.values.get(..2)).filter(|words| words[0].eq_ignore_ascii_case("monitor")).collect();
         let mut masters: Vec<&str> = monitors.iter().map(|words| words[1].as_str()).collect();
         masters.dedup();
-        let is_monitor_hidden = |(line, _): &(String, _)| {
+        let is_monitor_hidden = |line: String| {
             line.split_once("sentinel monitor ").is_some_and(|(_, rest)| !masters.iter().any(|name| rest.trim_start().starts_with(name)))
         };
         let knows_masters = !server.config.has_unknown_lines()
             && monitors.iter().all(|words| is_literal(words, false))
-            && !lines.iter().any(is_monitor_hidden);
+            && !facts.scripts(server).iter().flat_map(|script| script.lines_with("sentinel monitor")).any(is_monitor_hidden);
         settings.iter().find_map(|setting| {
             let fault = fault(&setting.values, &masters).filter(|fault| match fault {
                 Fault::Option(_) => is_literal(&setting.values[..1], false),

@@ -1,7 +1,10 @@
 //! Several Sentinels have one id.
 
 use crate::{
-    manifest::{Edit, Place, roles::Server},
+    manifest::{
+        Edit, Place,
+        roles::{Command, Server, has_words},
+    },
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
     survival::{view::ProblemKind, wordings::Logged},
     verdicts::finding::Finding,
@@ -56,7 +59,12 @@ fn fixed_id<'a>(facts: &Facts<'a>) -> Option<(&'a Server, Place)> {
     facts.sentinels().into_iter().map(|sentinel| &sentinel.server).filter(|server| server.replicas != Some(1)).find_map(|server| {
         let setting = Facts::sentinel_setting(server, "myid")?;
         let id = setting.values.get(1).filter(|id| id.len() == 40 && id.chars().all(|digit| digit.is_ascii_hexdigit()))?;
-        let mentions = facts.lines(server).into_iter().filter(|(line, _)| line.contains("myid") || line.contains(id));
-        (mentions.map(|(_, place)| place.line).all(|line| line == setting.place.line)).then(|| (server, setting.place.clone()))
+        let may_change = facts.may_run(server, |command| command.place.line != setting.place.line && edits_id(command, id));
+        let is_one_of_several = facts.scripts(server).iter().flat_map(|script| script.lines_with("myid")).any(|line| !has_words(&line, id));
+        (!may_change && !is_one_of_several).then(|| (server, setting.place.clone()))
     })
+}
+
+fn edits_id(command: &Command, id: &str) -> bool {
+    command.arguments().iter().any(|argument| has_words(argument, "myid") || has_words(argument, id))
 }

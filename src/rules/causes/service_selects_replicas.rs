@@ -1,7 +1,10 @@
 //! A Service leads writers to replicas.
 
 use crate::{
-    manifest::{Edit, Source, roles::ServicePort},
+    manifest::{
+        Edit, Source,
+        roles::{Command, ServicePort},
+    },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::result::SymptomKind,
     verdicts::finding::Finding,
@@ -37,9 +40,19 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 /// The Services for writers that lead to both the master and its replicas.
 fn mixed<'a>(facts: &Facts<'a>) -> impl Iterator<Item = &'a ServicePort> + use<'a> {
-    let is_mixed = facts.pods() > 1 && facts.redis.replicates && facts.mention(&facts.redis.server, &["hostname", "ordinal"]).is_some();
-    let is_for_writers = |name: &String| !["read", "replica", "slave"].iter().any(|word| name.contains(word));
-    facts.redis.server.services.iter().filter(move |service| is_mixed && !service.headless && is_for_writers(&service.key.name))
+    let is_mixed = facts.pods() > 1 && facts.redis.replicates && facts.may_run(&facts.redis.server, reads_pod_name);
+    facts.redis.server.services.iter().filter(move |service| is_mixed && !service.headless && !is_for_readers(&service.key.name))
+}
+
+/// Whether a command can tell the first pod from the others.
+fn reads_pod_name(command: &Command) -> bool {
+    let is_of_pod = |name: &String| ["HOSTNAME", "ORDINAL", "POD_NAME", "POD_INDEX"].iter().any(|end| name.to_uppercase().ends_with(end));
+    command.program() == "hostname" || command.has_argument("/etc/hostname") || command.variables.iter().any(is_of_pod)
+}
+
+fn is_for_readers(service: &str) -> bool {
+    let mut words = service.split('-').map(|word| word.trim_end_matches('s'));
+    words.any(|word| ["read", "reader", "ro"].contains(&word) || ["readonly", "replica", "slave"].iter().any(|end| word.ends_with(end)))
 }
 
 fn explain(facts: &Facts<'_>, service: &ServicePort) -> Option<Explanation> {

@@ -31,13 +31,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let port = server.config.setting("port").filter(|_| facts.value("enableServiceLinks").is_none_or(|links| links != false))?;
-    let (lines, container) = (facts.lines(server), facts.container(server)?);
+    let container = facts.container(server)?;
+    let used = port.values.first()?.strip_prefix('$')?.trim_matches(['{', '}']);
     let is_used = |variable: &String| {
-        let is_read = |line: &str| {
-            [format!("port ${variable}"), format!("port ${{{variable}")].iter().any(|text| line.replace('"', "").contains(text))
-        };
-        lines.iter().any(|(line, _)| is_read(line))
-            && lines.iter().all(|(line, _)| !line.contains(&format!("{variable}=")))
+        variable == used
+            && !facts.may_run(server, |command| command.program() == "unset" && command.has_argument(variable))
             && container.items("envFrom").next().is_none()
             && container.items("env").all(|(_, own)| own["name"] != variable.as_str())
     };

@@ -1,10 +1,9 @@
 //! SIGTERM does not reach Redis.
 
 use crate::{
-    base::products,
     manifest::{
         Edit, Place,
-        roles::{Server, server_commands},
+        roles::{Parent, Server, server_commands},
     },
     rules::{
         Category, Facts, Rule,
@@ -68,22 +67,31 @@ fn runs_as_child(log: &Log) -> Option<&str> {
 }
 
 fn start(facts: &Facts<'_>, server: &Server) -> Option<Place> {
-    let start = facts.lines(server).into_iter().find(|(line, _)| products::mentions_redis_with(&line.to_lowercase(), "-server"));
-    start.map(|(_, place)| place).or_else(|| facts.field(server, "command"))
+    let line = facts.start_line(server).map(|(_, place)| place);
+    line.or_else(|| server.starts.first().cloned()).or_else(|| facts.field(server, "command"))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (line, place) =
-        facts.start_line(&facts.redis.server).filter(|_| facts.persistence() == Some((false, true)) && facts.is_persistent())?;
-    let is_child = (place.column == 0 || line.contains([';', '&'])) && facts.mention(&facts.redis.server, &["exec ", "trap "]).is_none();
-    is_child.then(|| facts.warn("a shell may keep SIGTERM from Redis, which would then be killed without saving").at(place))
+    let server = &facts.redis.server;
+    let needs_last_save = facts.persistence() == Some((false, true)) && facts.is_persistent();
+    let is_child = needs_last_save && facts.scripts(server).last()?.parent_of_redis() == Some(Parent::Shell);
+    is_child.then(|| facts.warn("a shell may keep SIGTERM from Redis, which would then be killed without saving").at(start(facts, server)))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let starts = facts.script_lines(&facts.redis.server).into_iter().chain(facts.start_line(&facts.redis.server));
-    let with_exec = starts.filter(|(line, _)| !line.contains("exec ")).map(|(line, place)| {
-        let program = &line[server_commands(&line).into_iter().next()?.program];
-        Some(Edit::replace(&place, "", program, format!("exec {program}")))
-    });
-    with_exec.collect()
+    let mut edits = Vec::new();
+    for (line, place) in facts.script_lines(&facts.redis.server).into_iter().chain(facts.start_line(&facts.redis.server)) {
+        let command = server_commands(&line).into_iter().next()?;
+        let before = &line[..command.program.start];
+        if before.rsplit([';', '&', '|']).next()?.split_whitespace().any(|word| word == "exec") {
+            continue;
+        }
+        let program = &line[command.program];
+        // The edit would change the first mention, such as one in a message.
+        if before.contains(program) {
+            return None;
+        }
+        edits.push(Edit::replace(&place, "", program, format!("exec {program}")));
+    }
+    Some(edits)
 }

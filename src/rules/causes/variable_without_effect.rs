@@ -1,7 +1,10 @@
 //! The official image ignores the variables of other images.
 
 use crate::{
-    manifest::{Edit, Source, roles::Variable},
+    manifest::{
+        Edit, Source,
+        roles::{Script, Variable},
+    },
     rules::{Facts, Rule, explanation::Explanation},
     verdicts::finding::Finding,
 };
@@ -47,10 +50,18 @@ fn ignored(facts: &Facts<'_>) -> Vec<(Variable, &'static str)> {
         let is_default = matches!(variable.value.as_deref(), Some("" | "no" | "master" | "6379"));
         let is_set =
             server.config.setting(setting).is_some() || server.config.unknown(setting).is_some() || setting == "requirepass" && has_users;
-        let is_ignored = !is_default && !is_set && facts.mention(server, &[&name.to_lowercase()]).is_none();
+        let is_ignored = !is_default && !is_set && !facts.scripts(server).iter().any(|script| uses(script, name));
         is_ignored.then_some((variable, setting))
     };
     facts.set.environment(&container).into_iter().filter_map(with_setting).collect()
+}
+
+/// Whether Kubernetes, a command or a template takes the value of the variable.
+fn uses(script: &Script<'_>, name: &str) -> bool {
+    let reference = format!("$({name})");
+    let mut words = ["command", "args"].into_iter().flat_map(|field| script.container.items(field)).filter_map(|(_, word)| word.as_str());
+    let mut variables = script.at_start().chain(&script.pre_stop).flat_map(|command| &command.variables);
+    words.any(|word| word.contains(&reference)) || variables.any(|variable| variable == name) || !script.lines_with(name).is_empty()
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {

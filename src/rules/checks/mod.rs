@@ -3,14 +3,16 @@
 mod group;
 mod outlook;
 #[cfg(test)]
+mod script_tests;
+#[cfg(test)]
 mod tests;
 
 use crate::{
     manifest::{
         Ends, Index, Object, Roles, Source, Workload,
         applications::{Applications, FaultKind, Usage},
-        on_all_cores,
-        roles::{Redis, Server},
+        json, on_all_cores,
+        roles::{Command, Redis, Server, commands_of},
     },
     rules::{Facts, Rule, causes::sentinel_monitors_wrong_address, conclude, connections, draft::Draft, explanation::Explanation},
     verdicts::{finding::Finding, outlook::Outlook},
@@ -169,12 +171,16 @@ impl<'a> Facts<'a> {
 
     /// Whether a probe, such as `livenessProbe`, passes only on `PONG`; `None` if there is none or a script decides.
     pub(super) fn needs_pong(&self, probe: &str) -> Option<bool> {
-        let probe = self.value(probe)?;
-        let words: Vec<&str> = probe["exec"]["command"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        let command = words.join(" ");
-        if !command.contains("-cli") || !command.to_lowercase().contains("ping") || command.contains("LOADING") {
-            return probe.get("tcpSocket").map(|_| false);
+        let commands = self.probe_commands(probe);
+        let is_given = |word: &str| commands.iter().any(|command| command.is_given(word));
+        let ping = commands.iter().find(|command| command.is_redis_cli() && command.is_given("ping"));
+        match ping.filter(|_| !is_given("LOADING")) {
+            Some(ping) => Some(is_given("PONG") || ping.has_argument("-e")),
+            None => self.value(probe)?.get("tcpSocket").map(|_| false),
         }
-        Some(command.contains("PONG") || command.contains(" -e "))
+    }
+
+    pub(super) fn probe_commands(&self, probe: &str) -> Vec<Command> {
+        self.value(probe).map(|probe| commands_of(json::list(probe, "/exec/command"))).unwrap_or_default()
     }
 }

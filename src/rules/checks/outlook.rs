@@ -3,11 +3,16 @@
 use crate::{
     base::assumption::{Claim, Topic, hold},
     manifest::{
-        Container, Object, Source,
+        Object, Source,
         applications::{Connection, FaultKind},
-        roles::{ServicePort, Volume},
+        roles::{Parent, Script, ServicePort, Volume},
     },
-    rules::{Category, Facts, Rule, explanation::Explanation, severity::Impact},
+    rules::{
+        Category, Facts, Rule,
+        data_files::{DataFiles, Effect},
+        explanation::Explanation,
+        severity::Impact,
+    },
     survival::Event,
     verdicts::outlook::{Kept, Outlook},
 };
@@ -139,14 +144,13 @@ fn doubts(facts: &Facts<'_>, object: &Object, needs_last_save: bool) -> impl Ite
     let (server, data) = (&facts.redis.server, &facts.redis.data);
     let mount = object.at(&data.mount).unwrap_or(&Value::Null);
     let has_own_names = ["dbfilename", "appendfilename", "appenddirname"].iter().any(|name| server.config.unknown(name).is_some());
-    let may_change_data = |container: Container<'_>| {
-        let mounts_data = container.init && container.items("volumeMounts").any(|(_, other)| other["name"] == mount["name"]);
-        let command = mounts_data.then(|| format!("{}{}", container.json["command"], container.json["args"]));
-        command.is_some_and(|command| !command.contains("chown") || command.contains("rm ") || command.contains("-delete"))
-    };
-    let has_init = !object.is_of_compose() && facts.workload(server).is_some_and(|workload| workload.containers().any(may_change_data));
+    let scripts = facts.scripts(server);
+    let has_init = !object.is_of_compose() && scripts.iter().any(|script| script.container.init && may_change_data(facts, script));
+    // The scripts of other images call programs of those images.
+    let own = scripts.last().filter(|_| server.id.image.is_official());
     let may_skip_last_save = || {
         facts.start_source() != Source::Written
+            || own.and_then(Script::parent_of_redis) != Some(Parent::None)
             || ["lifecycle/preStop", "lifecycle/stopSignal"].iter().any(|field| facts.value(field).is_some())
             || facts.value("terminationGracePeriodSeconds").is_some_and(|seconds| *seconds == 0)
     };
@@ -154,6 +158,7 @@ fn doubts(facts: &Facts<'_>, object: &Object, needs_last_save: bool) -> impl Ite
     let all = [
         (is_shared, ALL, "several servers may write the same files"),
         (facts.value("lifecycle/postStart").is_some(), ALL, "a hook runs at its start"),
+        (own.is_some_and(|script| may_change_data(facts, script)), ALL, "its start script may change its data"),
         (needs_last_save && may_skip_last_save(), STOPS, "it may not save when it stops"),
         (matches!(data.volume, Volume::HostPath { .. }), NEW_POD, "it may move to another node"),
         (facts.usage.restore.is_some(), NEW_POD, "a backup may replace its data"),
@@ -161,6 +166,12 @@ fn doubts(facts: &Facts<'_>, object: &Object, needs_last_save: bool) -> impl Ite
         (has_own_names || !mount["subPathExpr"].is_null(), NEW_POD, "the next pod may read other files"),
     ];
     all.into_iter().filter(|(holds, ..)| *holds).map(|(_, events, why)| (events, why))
+}
+
+/// Whether a container sees the data, and runs anything that is not known to leave it alone.
+fn may_change_data(facts: &Facts<'_>, script: &Script<'_>) -> bool {
+    let Some(files) = DataFiles::all(facts, script) else { return false };
+    script.start.is_empty() || script.start.iter().any(|command| files.effect_of(command) != Effect::None)
 }
 
 /// What its settings and its volume alone keep; `None` if one of them is unknown.

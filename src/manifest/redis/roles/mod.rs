@@ -3,6 +3,7 @@
 mod around;
 mod capacity;
 pub(in crate::manifest) mod clients;
+mod commands;
 mod conf;
 mod data;
 mod disk;
@@ -25,6 +26,7 @@ use crate::{
 };
 pub use around::ServicePort;
 pub use clients::Address;
+pub(crate) use commands::Script;
 pub use conf::{Config, Setting, Unknown, bytes};
 pub use data::{Data, Volume};
 use disk::{Disk, Written};
@@ -32,7 +34,7 @@ pub use environment::Variable;
 use mounted::File;
 use program::Start;
 pub(crate) use proxy::Proxy;
-pub(crate) use script::{Runs, server_commands, with_arguments};
+pub(crate) use script::{Command, Parent, Runs, commands_of, has_words, server_commands, with_arguments};
 use service_links::ServiceLinks;
 pub use tls::Tls;
 

@@ -6,6 +6,7 @@ use crate::manifest::{
     object::{json, pointer},
 };
 use serde_json::Value;
+use std::path::PathBuf;
 
 /// A file that a volume brings into a container.
 #[derive(Clone, PartialEq, Eq)]
@@ -93,6 +94,16 @@ pub(super) fn volume_of<'s>(container: &Container<'s>, path: &str) -> Option<(&'
 }
 
 impl Container<'_> {
+    /// Where another container of the pod sees the file that this one has at `path`.
+    pub(crate) fn path_in(&self, other: &Container<'_>, path: &str) -> Option<PathBuf> {
+        if other.pointer == self.pointer {
+            return Some(path.into());
+        }
+        let (volume, _, within) = volume_of(self, path)?;
+        let mut mounts = other.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume);
+        mounts.find_map(|(_, mount)| seen_at(json::text(mount, "/mountPath"), json::text(mount, "/subPath"), &within)).map(PathBuf::from)
+    }
+
     /// Which key of which Secret or ConfigMap is seen at a path of it.
     pub(crate) fn source_of_file(&self, path: &str) -> Option<(ObjectKey, String)> {
         let (volume, _, within) = volume_of(self, path)?;

@@ -45,7 +45,7 @@ fn is_redis_image(container: &Container<'_>) -> bool {
     let is_other = OTHERS.iter().any(|other| words.contains(other)) || image.is_relay() || image.is_other_server();
     let signs = [
         words.iter().any(|word| products::is_redis(word)),
-        container.ports().iter().any(|port| [6379, 26379].contains(port)),
+        has_redis_port(container),
         container
             .items("args")
             .any(|(_, word)| word.as_str().and_then(|word| word.split(' ').next()).is_some_and(|word| OPTIONS.contains(&word))),
@@ -70,15 +70,15 @@ pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
     !image.is_official() && !matches!(image.repository.as_str(), "library/busybox" | "library/alpine")
 }
 
-/// Reads what the container starts. `environment` and `files` are those of the container, `written` is what earlier ones wrote.
-pub(super) fn start(
+/// A reader that knows the variables and files of the container, and the words that the container starts.
+pub(super) fn reader<'r>(
     links: &ServiceLinks<'_>,
-    container: &Container<'_>,
+    container: &'r Container<'r>,
     environment: &[Variable],
-    files: &[File],
-    written: &mut Written,
+    files: &'r [File],
+    written: &'r mut Written,
     guard: &Guard,
-) -> Start {
+) -> (Reader<'r>, Entered) {
     let mut known = environment::known(environment);
     let words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
     for name in links.service_variables(container, words.chain(files.iter().map(|file| file.content.as_str()))) {
@@ -93,14 +93,30 @@ pub(super) fn start(
     };
     let is_redis = is_redis_image(container);
     let server = is_redis.then(|| if is_sentinel_by_image(container) { "redis-sentinel" } else { "redis-server" });
-    let Entered { words, configures: is_configured_by_image } =
-        entrypoint::enter(container, [fields("command"), fields("args")].concat(), server, environment, files);
+    let entered = entrypoint::enter(container, [fields("command"), fields("args")].concat(), server, environment, files);
     // A container has it whatever its manifests say; a word of theirs cannot name it.
     known.entry("HOSTNAME".to_owned()).or_insert_with(|| unknown("HOSTNAME"));
     let mut reader = Reader::new(Disk { container: Some(container), mounted: files, written }, known, image_sets_variables(container));
-    let may_be_redis = is_redis || container.ports().iter().any(|port| [6379, 26379].contains(port));
     reader.guard = guard.clone();
-    reader.entrypoint_starts_redis = may_be_redis || is_name_of_a_server(container.name());
+    reader.entrypoint_starts_redis = is_redis || has_redis_port(container) || is_name_of_a_server(container.name());
+    (reader, entered)
+}
+
+fn has_redis_port(container: &Container<'_>) -> bool {
+    container.ports().iter().any(|port| [6379, 26379].contains(port))
+}
+
+/// Reads what the container starts. `environment` and `files` are those of the container, `written` is what earlier ones wrote.
+pub(super) fn start(
+    links: &ServiceLinks<'_>,
+    container: &Container<'_>,
+    environment: &[Variable],
+    files: &[File],
+    written: &mut Written,
+    guard: &Guard,
+) -> Start {
+    let (mut reader, Entered { words, configures: is_configured_by_image }) = reader(links, container, environment, files, written, guard);
+    let owner = container.workload.object;
     reader.start(words);
     let hidden = reader
         .hidden
@@ -126,7 +142,8 @@ pub(super) fn start(
             }
         }
         None => {
-            let runs = match (hidden.is_some() && may_be_redis, is_sentinel_by_image(container)) {
+            let runs = match (hidden.is_some() && (is_redis_image(container) || has_redis_port(container)), is_sentinel_by_image(container))
+            {
                 (false, _) => Runs::Other,
                 (true, true) => Runs::Sentinel,
                 (true, false) => Runs::Redis,

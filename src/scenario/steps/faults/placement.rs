@@ -5,7 +5,7 @@ use crate::{
         assumption::{Assumption, Effect, Kind},
         wait::{Look, Until},
     },
-    manifest::{ObjectKey, Quantity, json, selector},
+    manifest::{ObjectKey, Quantity, json, selector::is_spread},
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, Step, World,
@@ -60,12 +60,6 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
         return Ok(());
     }
     Err(Failure::violated("no anti-affinity rule selects the Redis pods").pointing_to(world.stage.place_of_affinity()))
-}
-
-fn is_spread(pod: &Value) -> bool {
-    let rules = json::map(pod, "/spec/affinity/podAntiAffinity").values().flat_map(|rules| json::list(rules, ""));
-    let mut terms = rules.map(|rule| rule.get("podAffinityTerm").unwrap_or(rule)).chain(json::list(pod, "/spec/topologySpreadConstraints"));
-    terms.any(|term| selector::matches(&term["labelSelector"], json::labels(pod)))
 }
 
 declare!(a_cluster_with_nodes: NeedsNodes);

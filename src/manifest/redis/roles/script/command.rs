@@ -1,7 +1,10 @@
 //! What the commands of start scripts do, as far as it decides on a server.
 
-use super::{Launch, Parts, Reader, Runs, Word, assigned, is_name, is_open, output, shown, unknown};
-use crate::{base::products, manifest::Place};
+use super::{Launch, Parent, Parts, Reader, Runs, Shell, Word, assigned, is_name, is_open, output, shown, unknown};
+use crate::{
+    base::products,
+    manifest::{Container, Place},
+};
 
 /// Programs that start the one that they are given, with the number of words before it that are no options: a user, a time.
 const STARTERS: &[(&str, usize)] = &[
@@ -22,13 +25,22 @@ const STARTERS: &[(&str, usize)] = &[
     ("su-exec", 1),
     ("s6-setuidgid", 1),
 ];
+/// Words that stand before a program.
+const BEFORE: &[&str] = &["exec", "if", "elif", "then", "else", "do", "while", "until", "!", "time", "nohup"];
+
+/// Whether the shell runs this command without a child process.
+pub(super) fn stays_in_process(words: &[Word]) -> bool {
+    let is_prefix = |word: &str| BEFORE.contains(&word) || word == "{" || assigned(word).is_some();
+    let first = words.iter().map(|(word, _)| word.as_str()).find(|word| *word == "exec" || !is_prefix(word));
+    matches!(first, Some("exec" | "eval" | "." | "source"))
+}
 
 impl Reader<'_> {
     /// Does what a command does as far as it decides on a server; gives what it prints.
     pub(super) fn run(&mut self, mut words: Vec<Word>, input: Parts, background: bool) -> Parts {
-        const BEFORE: &[&str] = &["exec", "if", "elif", "then", "else", "do", "while", "until", "!", "time", "nohup"];
         loop {
             let Some((first, place)) = words.first().cloned() else { return Parts::new() };
+            self.recorder.keyword(&first);
             if first == "{" {
                 self.printed.push(Parts::new());
             } else if first == "}" {
@@ -39,6 +51,7 @@ impl Reader<'_> {
                 let bare = name.trim_end_matches('+');
                 let before = if bare == name { String::new() } else { self.variable(bare) };
                 self.known.insert(bare.to_owned(), before + value);
+                self.recorder.assignment(&words[..1]);
             } else if let Some((_, operands)) = STARTERS.iter().find(|(name, _)| first.rsplit('/').next() == Some(*name)) {
                 words = started(words, *operands);
                 continue;
@@ -52,7 +65,12 @@ impl Reader<'_> {
     fn program(&mut self, first: &str, place: &Place, mut words: Vec<Word>, input: Parts, background: bool) -> Parts {
         let name = first.rsplit('/').next().unwrap_or(first);
         let above = || Place { line: place.line.saturating_sub(1), ..place.clone() };
+        self.recorder.command(&words, &input, self.directory.as_ref());
         match name {
+            "trap" => {
+                self.shell = Shell::Stays;
+                Parts::new()
+            }
             "export" | "local" | "readonly" | "declare" => {
                 words.remove(0);
                 words.retain(|(word, _)| word.contains('='));
@@ -128,7 +146,8 @@ impl Reader<'_> {
                         let is_block = script.contains('\n') && self.guard.is_at_top();
                         let line = if is_block { place.line } else { place.line.saturating_sub(1) };
                         rest.drain(..rest.len().min(1));
-                        self.script(&script, &Place { line, ..place }, rest);
+                        let shell = Shell::of(name, &script, self.disk.container.map(Container::image));
+                        self.script_in(shell, &script, &Place { line, ..place }, rest);
                     }
                     true
                 } else {
@@ -177,6 +196,7 @@ impl Reader<'_> {
             input,
             helps,
             directory: self.directory.clone(),
+            parent: Parent::None,
         });
     }
 }

@@ -5,6 +5,8 @@
 
 mod command;
 mod output;
+mod recorder;
+mod shell;
 mod text;
 
 use super::{
@@ -15,7 +17,11 @@ use crate::manifest::{
     Place,
     object::guard::{Cost, Guard},
 };
-use command::kind;
+use command::{kind, stays_in_process};
+use recorder::Recorder;
+pub(crate) use recorder::{Command, has_words};
+pub(crate) use shell::Parent;
+use shell::Shell;
 use std::{collections::BTreeMap, ops::Range};
 use text::{Text, is_name};
 
@@ -47,6 +53,14 @@ pub(crate) fn server_commands(script: &str) -> Vec<ServerCommand> {
     reader.script(script, &Place::default(), Vec::new())
 }
 
+/// The commands that the words of a probe or a hook run. No file is read, and all variables are unknown.
+pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<Command> {
+    let mut written = Written::new();
+    let mut reader = Reader::new(Disk { container: None, mounted: &[], written: &mut written }, BTreeMap::new(), true);
+    // `$$(` keeps Kubernetes from filling in a variable.
+    reader.list_commands(words.iter().filter_map(|word| Some((word.as_str()?.replace("$$(", "$("), Place::default()))).collect())
+}
+
 /// The script with these words at the end of each command that starts this server; `None` if no command does.
 pub(crate) fn with_arguments(script: &str, runs: Runs, words: &str) -> Option<String> {
     let mut edited = script.to_owned();
@@ -69,6 +83,7 @@ pub(super) struct Launch {
     pub(super) helps: bool,
     /// Where the script went before, if it did.
     pub(super) directory: Option<Word>,
+    pub(super) parent: Parent,
 }
 
 /// Reads what one container starts.
@@ -94,11 +109,14 @@ pub(super) struct Reader<'r> {
     printed: Vec<Parts>,
     /// Reading ends when its budget is exceeded; the caller reports that.
     pub(super) guard: Guard,
+    recorder: Recorder,
+    /// The shell of the script that is being read.
+    shell: Shell,
 }
 
 /// A command as far as it is read.
 #[derive(Default)]
-struct Command {
+struct Pending {
     words: Vec<Word>,
     /// Where each word is written, before variables are filled in.
     spans: Vec<Range<usize>>,
@@ -106,6 +124,8 @@ struct Command {
     /// The file that its output goes to, and whether it is added there.
     output: Option<(String, bool)>,
     background: bool,
+    /// Its parent unless it has `exec`.
+    parent: Parent,
 }
 
 impl<'r> Reader<'r> {
@@ -123,12 +143,22 @@ impl<'r> Reader<'r> {
             directory: None,
             printed: vec![Parts::new()],
             guard: Guard::default(),
+            recorder: Recorder::default(),
+            shell: Shell::Stays,
         }
     }
 
     /// Reads the command that the container starts.
     pub(super) fn start(&mut self, words: Vec<Word>) {
-        self.end(&mut Command { words, ..Command::default() }, false);
+        self.end(&mut Pending { words, parent: Parent::None, ..Pending::default() }, false);
+    }
+
+    /// The same, and returns each command with an effect.
+    pub(super) fn list_commands(&mut self, words: Vec<Word>) -> Vec<Command> {
+        self.recorder.is_on = true;
+        self.directory = None;
+        self.start(words);
+        std::mem::take(&mut self.recorder).finish()
     }
 
     /// Whether the budget covers these words or parts of files.
@@ -156,9 +186,17 @@ impl<'r> Reader<'r> {
 
     /// Reads a script and returns its commands that start a server; `above` is the place of the line above its first.
     fn script(&mut self, script: &str, above: &Place, arguments: Vec<Word>) -> Vec<ServerCommand> {
+        self.script_in(Shell::Stays, script, above, arguments)
+    }
+
+    fn script_in(&mut self, shell: Shell, script: &str, above: &Place, arguments: Vec<Word>) -> Vec<ServerCommand> {
         let Some(outer) = self.enter(script, Some(&arguments)) else { return Vec::new() };
         let before = (std::mem::replace(&mut self.arguments, arguments), self.function.take());
+        let outer_shell = std::mem::replace(&mut self.shell, shell);
+        let caller = self.recorder.enter();
         let starts = self.commands(&mut Text::new(script, above));
+        self.recorder.leave(caller);
+        self.shell = outer_shell;
         (self.arguments, self.function) = before;
         self.guard = outer;
         let located = |(runs, spans): (Runs, Vec<Range<usize>>)| {
@@ -169,7 +207,7 @@ impl<'r> Reader<'r> {
     }
 
     fn commands(&mut self, text: &mut Text<'_>) -> Vec<(Runs, Vec<Range<usize>>)> {
-        let (mut command, mut starts) = (Command::default(), Vec::new());
+        let (mut command, mut starts) = (Pending::default(), Vec::new());
         let mut brackets = 0_usize;
         while let Some(letter) = self.peek(text) {
             match letter {
@@ -179,7 +217,7 @@ impl<'r> Reader<'r> {
                 '&' if text.takes("&>") => self.output(text, &mut command, false),
                 // The name of a function, whose commands follow.
                 '(' if text.takes("()") => {
-                    command = Command::default();
+                    self.recorder.next_function = std::mem::take(&mut command).words.pop().map(|(name, _)| name);
                     self.function.get_or_insert(self.printed.len());
                 }
                 '(' if command.words.last().is_some_and(|(word, _)| assigned(word).is_some_and(|(_, value)| value.is_empty())) => {
@@ -189,12 +227,14 @@ impl<'r> Reader<'r> {
                 '(' => {
                     text.skip(1);
                     brackets += 1;
+                    self.recorder.keyword("{");
                     self.printed.push(Parts::new());
                 }
                 ')' if brackets > 0 => {
                     text.skip(1);
                     brackets -= 1;
                     starts.extend(self.end(&mut command, false));
+                    self.recorder.is_in_pattern = false;
                     command.words = vec![("}".to_owned(), text.place())];
                 }
                 '&' | '|' => {
@@ -206,8 +246,13 @@ impl<'r> Reader<'r> {
                     starts.extend(self.end(&mut command, letter == '|' && !is_double));
                 }
                 '\n' | ';' | ')' => {
+                    command.parent = self.shell.parent(text.rest(), self.recorder.is_in_block());
+                    let ends_branch = text.rest().starts_with(";;");
                     text.skip(1);
                     starts.extend(self.end(&mut command, false));
+                    if ends_branch || letter == ')' {
+                        self.recorder.is_in_pattern = ends_branch;
+                    }
                 }
                 _ => {
                     let start = text.offset();
@@ -216,6 +261,7 @@ impl<'r> Reader<'r> {
                 }
             }
         }
+        command.parent = self.shell.parent("", false);
         starts.extend(self.end(&mut command, false));
         starts
     }
@@ -225,6 +271,7 @@ impl<'r> Reader<'r> {
         text.skip(1);
         let bare = name.trim_end_matches('+');
         let mut words = self.lists.remove(bare).filter(|_| bare != name).unwrap_or_default();
+        let earlier = words.len();
         while let Some(letter) = self.peek(text) {
             match letter {
                 ')' => {
@@ -236,6 +283,8 @@ impl<'r> Reader<'r> {
                 _ => self.word(text, &mut words),
             }
         }
+        self.recorder.assignment(&words[earlier..]);
+        self.recorder.end(false, None);
         self.lists.insert(bare.to_owned(), words);
     }
 
@@ -346,7 +395,8 @@ impl<'r> Reader<'r> {
         index.and_then(|index| self.arguments.get(index)).map_or_else(String::new, |(text, _)| text.clone())
     }
 
-    fn variable(&self, name: &str) -> String {
+    fn variable(&mut self, name: &str) -> String {
+        self.recorder.variable(name);
         match self.known.get(name) {
             Some(value) => value.clone(),
             None if self.image_sets => unknown(name),
@@ -403,7 +453,7 @@ impl<'r> Reader<'r> {
     }
 
     /// `< file`, `> file`, and a text that stands below the command.
-    fn redirection(&mut self, text: &mut Text<'_>, command: &mut Command) {
+    fn redirection(&mut self, text: &mut Text<'_>, command: &mut Pending) {
         // `2> file`: errors are no output.
         let descriptor = text.before().filter(char::is_ascii_digit);
         let descriptor = descriptor.filter(|digit| command.words.last().is_some_and(|(word, _)| *word == digit.to_string()));
@@ -432,7 +482,7 @@ impl<'r> Reader<'r> {
         }
     }
 
-    fn output(&mut self, text: &mut Text<'_>, command: &mut Command, is_error: bool) {
+    fn output(&mut self, text: &mut Text<'_>, command: &mut Pending, is_error: bool) {
         let appends = text.takes(">");
         text.takes("|");
         let is_descriptor = text.takes("&");
@@ -445,11 +495,21 @@ impl<'r> Reader<'r> {
     }
 
     /// A command is complete; `pipes` where the next one reads what it prints. Returns the server that it starts, and its spans.
-    fn end(&mut self, command: &mut Command, pipes: bool) -> Option<(Runs, Vec<Range<usize>>)> {
-        let Command { words, spans, input, output, background } = std::mem::take(command);
+    fn end(&mut self, command: &mut Pending, pipes: bool) -> Option<(Runs, Vec<Range<usize>>)> {
+        let Pending { words, spans, input, output, background, parent } = std::mem::take(command);
+        if let Some((path, _)) = output.as_ref().filter(|_| words.is_empty()) {
+            // A redirection alone empties its file.
+            self.recorder.command(&[(":".to_owned(), Place::default())], &[], self.directory.as_ref());
+            self.recorder.end(false, Some(path));
+        }
         let (_, place) = words.first().cloned().filter(|_| self.affords(&words))?;
         let (is_read, known_servers) = (pipes || output.is_some(), self.servers.len());
+        let forks = pipes || background || !stays_in_process(&words);
         let mut printed = self.run(words, input, background);
+        self.recorder.end(pipes, output.as_ref().map(|(path, _)| path.as_str()));
+        if forks {
+            self.servers[known_servers..].iter_mut().for_each(|server| server.parent = server.parent.max(parent));
+        }
         if is_read && printed.is_empty() {
             printed = vec![(unknown("(…)") + "\n", place)];
         }

@@ -36,7 +36,7 @@ impl<'t> Text<'t> {
         Self { all, at: 0, line: 1, above: above.clone(), next: None }
     }
 
-    fn rest(&self) -> &'t str {
+    pub(super) fn rest(&self) -> &'t str {
         &self.all[self.at..]
     }
 
