@@ -1,5 +1,6 @@
 //! Reads `redis-conformance.yaml`: which systems there are, which program stands for an image, how registries are reached; unknown keys are errors.
 
+mod exemptions;
 pub mod login;
 pub mod mcp;
 mod schema;
@@ -17,6 +18,7 @@ use crate::{
     targets::image_store::{ImageError, Registries},
 };
 use bytesize::ByteSize;
+pub(crate) use exemptions::Exemption;
 pub(crate) use schema::schema;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -209,7 +211,7 @@ pub enum ConfigError {
     },
     /// It says something that is not known.
     #[error(
-        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` (image: program), `limits:` (path: require, max-outage, max-loss, operator-failover), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit), `run-applications:` (true or a list of workloads), `systems:` (name: features, manifests, documents, variants, and the flags of `verify` for manifests) and `uses:` (workload: cache, queue or store)"
+        "{place}: {problem}; a config file has `accept:` (a list of finding, reason, path), `clients:` (a list of logins), `data-budget:` and `data-size:` (sizes), `images:` (image: program), `limits:` (path: require, max-outage, max-loss, operator-failover), `mcp:` (server: path, headers, register, call, environment), `registries:` (offline, mirrors, authorities, cache-limit), `run-applications:` (true or a list of workloads), `systems:` (name: features, manifests, documents, exempt, variants, and the flags of `verify` for manifests) and `uses:` (workload: cache, queue or store)"
     )]
     Invalid {
         /// File, line and column.

@@ -1,12 +1,13 @@
-//! The key `systems` of the config file. An entry with only `documents` is for a built-in system.
+//! The key `systems` of the config file. An entry with only `documents` and `exempt` is for a built-in system.
 
-use super::{ConfigError, SystemPaths, existing};
+use super::{ConfigError, Exemption, SystemPaths, existing};
 use crate::{
     base::root::{Root, Under as _},
     manifest::{compose::is_compose_file, is_chart_reference, normal},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
+use serde_saphyr::Spanned;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -24,6 +25,7 @@ pub(crate) struct Systems {
     pub(crate) documents: BTreeMap<String, Vec<PathBuf>>,
     /// The only workloads that start beside Redis, for each system that names them.
     pub(crate) start: BTreeMap<String, Vec<String>>,
+    pub(crate) exemptions: Vec<Exemption>,
 }
 
 /// The arguments with which `verify PATH` would test the same manifests.
@@ -110,14 +112,17 @@ macro_rules! with_source {
 }
 
 with_source! {
-    /// Features, and the manifests that they are about. A built-in system takes only `documents`.
-    #[schemars(rename = "System", extend("anyOf" = [{"required": ["features", "manifests"]}, {"required": ["documents"], "maxProperties": 1}]))]
+    /// Features, and the manifests that they are about. A built-in system takes only `documents` and `exempt`.
+    #[schemars(rename = "System", extend("anyOf" = [{"required": ["features", "manifests"]}, {"propertyNames": {"enum": ["documents", "exempt"]}, "minProperties": 1}]))]
     struct Entry {
         /// A folder of `.feature` files, or one file.
         features: Option<PathBuf>,
         /// The Markdown files that make the promises.
         #[serde(default)]
         documents: Vec<PathBuf>,
+        /// Id of a guarantee → why it is not tested. Every report shows this.
+        #[schemars(with = "Option<BTreeMap<String, String>>")]
+        exempt: Option<BTreeMap<String, Spanned<Option<String>>>>,
         /// The only workloads and Jobs that start beside Redis, each as NAME, KIND/NAME or NAMESPACE/NAME. Without this key, all start.
         #[serde(default, deserialize_with = "empty_if_null")]
         #[schemars(with = "Option<Texts>")]
@@ -139,7 +144,7 @@ impl<'de> Deserialize<'de> for Systems {
         for (name, entry) in BTreeMap::<String, Entry>::deserialize(deserializer)? {
             let source = entry.source(&Source::default());
             let variants: BTreeMap<_, _> = entry.variants.iter().map(|(name, variant)| (name.clone(), variant.source(&source))).collect();
-            let has_only_documents = source == Source::default() && variants.is_empty() && entry.start.is_none();
+            let has_no_own_keys = source == Source::default() && variants.is_empty() && entry.start.is_none();
             match (entry.features, source.manifests.last().cloned()) {
                 (Some(features), Some(manifests)) => {
                     systems.own.insert(name.clone(), SystemPaths { features, manifests });
@@ -147,10 +152,11 @@ impl<'de> Deserialize<'de> for Systems {
                     systems.variants.insert(name.clone(), variants);
                     systems.start.extend(entry.start.map(|start| (name.clone(), start)));
                 }
-                (None, None) if !entry.documents.is_empty() && has_only_documents => {}
+                (None, None) if (!entry.documents.is_empty() || entry.exempt.is_some()) && has_no_own_keys => {}
                 (Some(_), None) => return Err(D::Error::missing_field("manifests")),
                 (None, _) => return Err(D::Error::missing_field("features")),
             }
+            systems.exemptions.extend(entry.exempt.into_iter().flatten().map(|(id, reason)| Exemption::new(&name, id, &reason)));
             systems.documents.insert(name, entry.documents);
         }
         Ok(systems)
@@ -168,6 +174,10 @@ impl JsonSchema for Systems {
 }
 
 impl Systems {
+    pub(crate) fn exemption(&self, system: &str, guarantee: &str) -> Option<&Exemption> {
+        self.exemptions.iter().find(|exemption| exemption.system == system && exemption.guarantee == guarantee)
+    }
+
     /// The paths that the entry of a system names for its scenarios.
     pub(crate) fn files(&self, name: &str) -> Vec<&PathBuf> {
         let sources = self.sources.get(name).into_iter().chain(self.variants.get(name).into_iter().flat_map(BTreeMap::values));
@@ -192,7 +202,7 @@ impl Systems {
         for document in self.documents.values_mut().flatten() {
             *document = folder.join(&*document);
         }
-        Ok(())
+        self.exemptions.iter_mut().try_for_each(|exemption| exemption.resolve(file))
     }
 }
 

@@ -87,6 +87,9 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
         noted.text.extend(rows.map(|(name, text)| harmless(&format!("\n{name}: {text}"))));
         all.push(noted);
     }
+    for exemption in &run.verdict.exemptions {
+        all.push(finding(&exemption.guarantee, &exemption.to_string(), Some(&exemption.place), &exemption.system, false));
+    }
     let bypassed = run.verdict.bypassed_fault();
     all.extend(
         bypassed.map(|(scenario, cause)| finding(&scenario.guarantee, &cause.text, scenario.manifests.first(), &scenario.system, true)),

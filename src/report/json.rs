@@ -33,6 +33,9 @@ pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
     if let Some(shard) = &verdict.shard {
         report["run"]["shard"] = json!(shard.name);
     }
+    if !verdict.exemptions.is_empty() {
+        report["exemptions"] = json!(verdict.exemptions);
+    }
     if !coverage.is_empty() {
         report["documents"] = super::coverage::json(coverage);
     }

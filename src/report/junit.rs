@@ -48,6 +48,13 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         });
         report.add_test_suite(suite);
     }
+    for exemption in &run.verdict.exemptions {
+        let mut status = Status::skipped();
+        status.set_type("exempt").set_message(exemption.to_string());
+        let mut suite = TestSuite::new(exemption.system.as_str());
+        suite.add_test_case(case(&format!("{}.{}", exemption.system, exemption.guarantee), "exempt", status, &[]));
+        report.add_test_suite(suite);
+    }
     xml(&report)
 }
 

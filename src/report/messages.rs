@@ -63,8 +63,9 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
     }
     messages.extend(cases().flat_map(|(_, case)| tried(run, case, &at)));
     let ending = run.exit();
+    let lines: Vec<String> = [ending.reason].into_iter().chain(run.verdict.exemptions.iter().map(ToString::to_string)).collect();
     messages
-        .push(json!({ "testRunFinished": { "timestamp": at(run.took), "success": ending.exit.code() == 0, "message": ending.reason } }));
+        .push(json!({ "testRunFinished": { "timestamp": at(run.took), "success": ending.exit.code() == 0, "message": lines.join("\n") } }));
     messages.iter().map(|message| format!("{message}\n")).collect()
 }
 

@@ -10,6 +10,7 @@ mod demo;
 mod diagnostic;
 mod event;
 pub(crate) mod evidence;
+mod exemptions;
 mod findings;
 mod fixed;
 mod html;
@@ -108,13 +109,17 @@ impl Run {
                 reason: "redis-conformance itself went wrong; what it wrote about it is in the evidence".into(),
             };
         }
-        let ending = match (self.verdict.exit_with(self.strict, &self.required), &self.unmeasured) {
+        let mut ending = match (self.verdict.exit_with(self.strict, &self.required), &self.unmeasured) {
             (Ending { exit: Exit::Conformant, .. }, Some(reason)) => Ending { exit: Exit::Undecided, reason: reason.clone() },
             (Ending { exit: Exit::Undecided, .. }, Some(reason)) if self.verdict.scenarios.is_empty() => {
                 Ending { exit: Exit::Undecided, reason: reason.clone() }
             }
             (ending, _) => ending,
         };
+        let exempt: Vec<&str> = self.verdict.exemptions.iter().map(|exemption| exemption.guarantee.as_str()).collect();
+        if !exempt.is_empty() {
+            ending.reason = format!("{}; exempt and not tested: {}", ending.reason, exempt.join(", "));
+        }
         match &self.verdict.shard {
             Some(shard) => Ending { reason: format!("{} (shard {})", ending.reason, shard.name), ..ending },
             None => ending,

@@ -56,6 +56,7 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
     what_to_fix(&mut out, run, &problems[below_events..], style);
     list_of_guarantees(&mut out, &guarantees, &problems, &common, verbose, style);
     not_tested(&mut out, &guarantees, style);
+    out.push_str(&super::exemptions::text(&run.verdict.exemptions, style));
     list_of_caveats(&mut out, run, verbose, style);
     list_of_remarks(&mut out, &all_remarks(run, common, coverage), verbose || !guarantees.is_empty(), style);
     totals(&mut out, run, &guarantees, style);

@@ -21,7 +21,7 @@ pub(crate) mod survival;
 mod untested;
 pub(crate) mod workers;
 
-use crate::{base::assumption::Assumption, manifest::Place, plan::spec::Line, targets::Capability};
+use crate::{base::assumption::Assumption, config_file::Exemption, manifest::Place, plan::spec::Line, targets::Capability};
 use cause::BLOCKED;
 pub use cause::Cause;
 pub(crate) use cause::{Key, step_and_message, without_names};
@@ -186,6 +186,9 @@ pub struct Verdict {
     /// What no scenario reports: the findings of `check`, and crashes behind another fault.
     #[serde(skip)]
     pub(crate) other_findings: Vec<Reported>,
+    /// The guarantees that the config file left out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) exemptions: Vec<Exemption>,
     /// `None` unless the run is one of several shards.
     #[serde(skip)]
     pub(crate) shard: Option<ShardScope>,

@@ -202,3 +202,66 @@ fn a_restore_that_brings_nothing_back_never_holds() {
 "#;
     Report::of(&[("k8s/bus.yaml", BUS), ("own.feature", feature), OWN_SYSTEM], "own").stands(&["violated", "not-proven"]);
 }
+
+fn exempting(entry: &str) -> String {
+    format!("systems:\n  agentsmith:\n    exempt:\n      {entry}\n")
+}
+
+/// The exit code and all output of `verify agentsmith` with one exemption.
+fn verify_with_exemption(entry: &str, arguments: &str) -> (Option<i32>, String) {
+    let folder = TempDir::new().expect("a folder");
+    fs::write(folder.path().join("bus.yaml"), BUS).expect("written");
+    fs::write(folder.path().join("redis-conformance.yaml"), exempting(entry)).expect("written");
+    let output = Command::new(env!("CARGO_BIN_EXE_redis-conformance"))
+        .args(["verify", "agentsmith", "--manifests", "bus.yaml"])
+        .args(arguments.split(' '))
+        .env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1")
+        .current_dir(folder.path())
+        .output()
+        .expect("the program");
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+#[rstest::rstest]
+fn an_exempt_guarantee_fails_no_run_and_is_in_every_report(
+    #[values("text", "json", "junit", "html", "messages", "github", "gitlab", "sarif")] format: &str,
+) {
+    let (code, output) = verify_with_exemption("BUS-9: behind the VPN", &format!("--guarantee BUS-2 --guarantee BUS-9 --format {format}"));
+    assert!(code == Some(0) && ["BUS-9", "exempt", "behind the VPN"].iter().all(|words| output.contains(words)), "{output}");
+}
+
+#[rstest::rstest]
+#[case::nothing_is_left("BUS-9: behind the VPN", 4, "exempt and not tested: BUS-9")]
+#[case::no_reason("BUS-9: ' '", 2, "redis-conformance.yaml:4: the exemption has no reason")]
+#[case::no_value("BUS-9:", 2, "the exemption has no reason")]
+#[case::no_such_id("BUS-99: gone", 2, "redis-conformance.yaml:4: agentsmith has no guarantee BUS-99")]
+fn an_exemption_alone_passes_nothing(#[case] entry: &str, #[case] expected: i32, #[case] words: &str) {
+    let (code, output) = verify_with_exemption(entry, "--guarantee BUS-9");
+    assert!(code == Some(expected) && output.contains(words), "{output}");
+}
+
+const DISPATCHER: &str = "image: agentsmith-dispatcher";
+
+#[rstest::rstest]
+#[case(DISPATCHER, "image: agentsmith-dispatcher\n    command: [dotnet, Bus.dll]", "has its own `command`")]
+#[case(DISPATCHER, "image: agentsmith-dispatcher\n    readinessProbe: { httpGet: { path: /up, port: 8080 } }", "has a probe of /up")]
+#[case("port: 8080", "port: 8081", "listens on port 8081")]
+fn a_guarantee_that_needs_our_example_says_what_to_supply(#[case] old: &str, #[case] new: &str, #[case] why: &str) {
+    let report = Report::of(&[("k8s/bus.yaml", &BUS.replace(old, new))], "agentsmith --guarantee BUS-12");
+    report.stands(&["undecided"]);
+    for words in ["Not tested: more information is needed", "needs the HTTP API of our example dispatcher", why, "exempt:"] {
+        report.says_once(words);
+    }
+}
+
+#[test]
+fn a_program_of_images_serves_a_container_with_a_command_and_the_report_names_it() {
+    let folder = TempDir::new().expect("a folder");
+    let program = folder.path().join("dispatcher");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_redis-conformance"), &program).expect("linked");
+    let config = format!("images: {{ example.org/bus: {} }}", program.display());
+    let manifests = BUS.replace(DISPATCHER, "image: example.org/bus\n    command: [python, -m, bus]");
+    let report = Report::of(&[("k8s/bus.yaml", &manifests), ("redis-conformance.yaml", &config)], "agentsmith --guarantee BUS-12");
+    report.stands(&["holds"]);
+    assert!(report.text.contains("example.org/bus") && report.json.to_string().contains("example.org/bus"), "{}", report.text);
+}

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     base::root::Root,
-    config_file::Config,
+    config_file::{Config, Exemption},
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
     report::{FORMATS, Run, inert, plural},
@@ -239,7 +239,11 @@ impl Verify {
 
     /// Gives `then` the cases of this shard. It fails if no shard has any.
     fn with_planned_cases<T>(&self, arguments: &Arguments, then: impl AsyncFnOnce(Vec<Case>) -> Result<T, Problem>) -> Result<T, Problem> {
-        self.with_all_cases(&arguments.config()?, async |subjects, mut cases| {
+        let config = arguments.config()?;
+        self.with_all_cases(&config, async |subjects, mut cases| {
+            for exemption in self.exemptions(&subjects, &config) {
+                print_error(&format!("note: {exemption}"));
+            }
             if !subjects.without_redis.is_empty() || cases.is_empty() {
                 let reason = Some(subjects.without_redis.join("; ")).filter(|reason| !reason.is_empty());
                 let reason = reason.unwrap_or_else(|| "the arguments select no scenario".to_owned());
@@ -303,9 +307,11 @@ impl Verify {
                 && only.as_ref().is_none_or(|only| only.contains(&scenario.fingerprint()))
                 && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
         });
+        let exemptions = self.exemptions(subjects, config);
         let mut possible = Vec::new();
         for case in Case::for_each_redis(cases).await {
-            if !case.lacks_workers().await {
+            let is_exempt = exemptions.iter().any(|one| one.system == case.subject.system.name && one.guarantee == case.guarantee);
+            if !is_exempt && !case.lacks_workers().await {
                 possible.push(case);
             }
         }
@@ -314,6 +320,14 @@ impl Verify {
         let (asked, others) = possible.into_iter().partition::<Vec<_>, _>(|case| case.tagged_event().is_some_and(is_named));
         let unchanged = &self.comparison().unchanged;
         Case::without_redis([asked, Case::applicable(others).await].concat(), unchanged)
+    }
+
+    /// The selected guarantees that do not run. In a comparison all run, so that a change cannot exempt what it breaks.
+    fn exemptions(&self, subjects: &Subjects, config: &Config) -> Vec<Exemption> {
+        let selection = self.what.selection();
+        let is_tested = |system: &str| subjects.all.iter().any(|subject| subject.system.name == system);
+        let all = config.systems.exemptions.iter().filter(|_| !self.is_comparison());
+        all.filter(|exemption| is_tested(&exemption.system) && selection.takes(&exemption.guarantee)).cloned().collect()
     }
 
     /// The arguments that choose some of the scenarios, written for a shell.

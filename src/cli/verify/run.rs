@@ -42,6 +42,7 @@ impl Verify {
         verification.session.finish();
 
         let mut run = verification.judge(results, selected.shard.as_ref(), |event| self.allows(event) && !selected.skips(event));
+        run.verdict.exemptions = self.exemptions(&verification.session.subjects, &verification.settings.config);
         verification.add_predictions_and_advice(&mut run, &selected.cases);
         run.unmeasured = verification.why_unmeasured(&run, &selected);
         // Added last: unlike other narrowed runs, the shards together answer for the whole.

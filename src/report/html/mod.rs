@@ -89,6 +89,7 @@ pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
         main {
             (card::section(&page.cards, &rows, FIRST_PROBLEMS, hints.as_deref()))
             (row::section(&page))
+            (super::exemptions::html(&run.verdict.exemptions))
             (caveats(&page, &guarantees))
             (document::all(&page, extras.coverage))
         }

@@ -42,6 +42,15 @@ pub(crate) fn problem_of(error: ManifestError) -> Problem {
     if matches!(error, ManifestError::Missing { .. }) { Problem::usage(error) } else { anyhow::Error::new(error).into() }
 }
 
+/// Refuses an exemption of a guarantee that the system does not have.
+fn check_exemptions(system: &System, config: &Config) -> Result<(), Problem> {
+    let ids: Vec<&str> = system.documents.iter().flat_map(|document| &document.guarantees).map(|guarantee| guarantee.id.as_str()).collect();
+    let mut own = config.systems.exemptions.iter().filter(|exemption| exemption.system == system.name);
+    let Some(unknown) = own.find(|exemption| !ids.contains(&exemption.guarantee.as_str())) else { return Ok(()) };
+    let remedy = format!("remove the exemption, or name one of {}", ids.join(", "));
+    Err(Problem::usage(format!("{}: {} has no guarantee {}; {remedy}", unknown.place, system.name, unknown.guarantee)))
+}
+
 impl Selection {
     /// # Errors
     /// A problem with a name, a feature or a folder.
@@ -139,6 +148,7 @@ impl Selection {
         let names = self.names(config)?;
         let home = home(spare, self.trust.root())?;
         let systems: Vec<Chosen> = names.iter().map(|name| self.system(name, config, &home)).collect::<Result<_, _>>()?;
+        systems.iter().try_for_each(|(system, _)| check_exemptions(system, config))?;
         let ids: Vec<&str> = systems
             .iter()
             .flat_map(|(system, _)| &system.documents)

@@ -5,7 +5,7 @@ use crate::{
     manifest::{ManifestSet, ObjectKey, Place, Workload},
     scenario::steps::{
         Failure, Step, World,
-        stage::{invented::supply, services::ports_of},
+        stage::{example_api::ExampleApi, invented::supply, services::ports_of},
     },
     survival::traffic::{Client, HttpRequest, Limits},
 };
@@ -26,7 +26,8 @@ const OFFERED: Limits = Limits { connect_ms: 5000, answer_ms: 10_000 };
 const SHORT: (u32, u64) = (4, 200);
 
 /// The document gives the dispatcher no API, so another one than ours violates nothing.
-const OTHER_API: &str = "jobs can only be submitted through the HTTP API of the example dispatcher";
+const API: ExampleApi =
+    ExampleApi { program: "dispatcher", requests: "POST /jobs, GET /jobs, GET /jobs/ID", probes: &["/healthz", "/readyz", "/jobs"] };
 
 /// A job that an earlier step submitted.
 #[derive(Clone, Debug, serde::Deserialize)]
@@ -59,7 +60,7 @@ async fn dispatcher(world: &mut World) -> Step<Dispatcher> {
         });
     };
     let workload = client.id.workload.clone();
-    world.stage.has_a_program(&workload, "dispatcher")?;
+    API.require(&mut world.stage, &client.id)?;
     Ok(Dispatcher { workload, url: format!("http://{}.{}:{port}/jobs", service.name, service.namespace), client: world.client().await? })
 }
 
@@ -76,7 +77,7 @@ fn stray_address(set: &ManifestSet) -> Option<Place> {
 async fn the_dispatcher_is_ready(world: &mut World) -> Step {
     let Dispatcher { workload, url, client } = dispatcher(world).await?;
     let is_example = world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == workload);
-    let misfit = is_example.then(|| format!("the example dispatcher may not fit the command, ports and probes of {workload}"));
+    let misfit = is_example.then(|| format!("our example dispatcher ran in the place of {workload}"));
     world.stage.ready_pods(&workload, |_| Ok(true)).await.map_err(|failure| failure.unless(misfit))?;
     // Ready is not yet reachable: its Service learns of it a moment later.
     let request = HttpRequest { method: "GET".into(), url, ..HttpRequest::default() };
@@ -84,13 +85,13 @@ async fn the_dispatcher_is_ready(world: &mut World) -> Step {
         Ok(match client.http(&request).await? {
             Ok(answer) if answer.status == 200 => Look::Ready(()),
             Ok(answer) if answer.status < 500 => {
-                return Err(Failure::skipped(format!("{OTHER_API}; GET /jobs has status {}", answer.status)));
+                return Err(API.missing(&format!("GET /jobs has status {}", answer.status)));
             }
             Ok(answer) => Look::NotYet(format!("status {}", answer.status)),
             Err(reason) => Look::NotYet(reason),
         })
     });
-    let answer = async { answer.await.map_err(|failure| failure.unless(Some(OTHER_API.into()))) };
+    let answer = async { answer.await.map_err(|failure| API.missing_if_violated(failure, "GET /jobs gets no answer")) };
     world.stage.while_these_start(std::slice::from_ref(&workload), answer).await
 }
 
@@ -107,7 +108,7 @@ impl Dispatcher {
             200..300 => {
                 serde_json::from_str(&body).map(Ok).map_err(|error| Failure::broken(format!("the dispatcher answers {body}: {error}")))
             }
-            status @ (400..=405 | 415 | 422) => Err(Failure::skipped(format!("{OTHER_API}; POST /jobs has status {status}"))),
+            status @ (400..=405 | 415 | 422) => Err(API.missing(&format!("POST /jobs has status {status}"))),
             status => Ok(Err(format!("the dispatcher refuses a job with {status}: {body}"))),
         }
     }

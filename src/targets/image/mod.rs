@@ -4,6 +4,7 @@ pub mod archive;
 #[cfg(any(feature = "docker", feature = "kube"))]
 pub(super) mod build;
 mod canary;
+mod command;
 mod entrypoint;
 mod exporter;
 mod grep;

@@ -91,6 +91,7 @@ impl Scenario {
         if let Some(workload) = Workload::of(object) {
             if self.cluster.given.nodes.is_some() {
                 use_imported_images(&mut outgoing.object, &workload);
+                self.cluster.programs.replace_commands(object, &mut outgoing.object);
             }
             leave_out(&mut outgoing.object, &workload, absent);
         }

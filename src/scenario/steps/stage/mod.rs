@@ -3,6 +3,7 @@
 pub(crate) mod admission;
 pub(crate) mod assumed;
 pub(super) mod crash;
+pub(crate) mod example_api;
 pub(crate) mod invented;
 pub(super) mod jobs;
 mod late_policies;

@@ -41,6 +41,7 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
     known.sort_by_key(|object| (object.kind() != "Namespace", !matches!(object.kind(), "LimitRange" | "ResourceQuota")));
     for object in known {
         let mut outgoing = object.json.clone();
+        cluster.options.programs.replace_commands(object, &mut outgoing);
         applied.remove_missing_exporters(object, &mut outgoing);
         api::put(&cluster.store, &outgoing, cluster.options.toleration).map_err(|refusal| refused(object, refusal))?;
     }

@@ -9,7 +9,10 @@ mod timeouts;
 use crate::{
     base::wait::{Look, Until},
     manifest::{ObjectKey, Place, Workload, roles::ContainerId},
-    scenario::steps::{Failure, Step, World, stage::Stage},
+    scenario::steps::{
+        Failure, Step, World,
+        stage::{Stage, example_api::ExampleApi},
+    },
     survival::{
         fault::key_of,
         traffic::{Client, HttpRequest, Limits},
@@ -20,6 +23,9 @@ use cucumber::{given, then};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fmt, sync::Arc, time::Duration};
+
+const API: ExampleApi =
+    ExampleApi { program: "cache-client", requests: "/redis, /things, /workload, /watch", probes: &["/healthz", "/metrics", "/redis"] };
 
 /// What earlier steps let the clients do.
 #[derive(Debug, Default)]
@@ -76,7 +82,7 @@ impl Service {
             Ok(answer) if (200..300).contains(&answer.status) => Ok(answer.body),
             // The user's own program may be a good client without the HTTP API of the example.
             Ok(answer) if answer.status == 404 => {
-                return Err(Failure::skipped(format!("{self} is no client that scenarios can put to work: it does not know {path}")));
+                return Err(API.missing(&format!("{self} does not know {path}")));
             }
             Ok(answer) => Err(format!("{self} answers {path} with {}", answer.status)),
             Err(reason) => Err(format!("{self} does not answer: {reason}")),
@@ -139,7 +145,7 @@ impl Stage {
             return Err(Failure::absent("no workload connects to this Redis: the cache has no client"));
         }
         for id in &found {
-            self.has_a_program(&id.workload, "catalog-api")?;
+            API.require(self, id)?;
         }
         Ok(found)
     }
@@ -159,7 +165,7 @@ async fn cache_clients(world: &mut World) -> Step<Vec<Service>> {
         let workload = workload.ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
         let port =
             workload.containers().filter(|container| container.name() == id.name).find_map(|container| container.ports().first().copied());
-        let port = port.ok_or_else(|| Failure::skipped(format!("{} has no port through which a scenario could drive it", id.workload)))?;
+        let port = port.ok_or_else(|| API.missing(&format!("{} has no port", id.workload)))?;
         let runs = |pod: &Value| has_not_ended(pod).map(|()| true).map_err(|failure| failure.pointing_to(Some(id.place.clone())));
         let pods = world.stage.ready_pods(&id.workload, runs).await?;
         all.extend(pods.iter().map(|pod| Service {

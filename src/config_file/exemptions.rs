@@ -1,0 +1,41 @@
+//! The key `exempt` of a system: guarantees that a team has decided not to test.
+
+use super::ConfigError;
+use crate::manifest::Place;
+use serde::{Deserialize, Serialize};
+use serde_saphyr::Spanned;
+use std::{fmt, path::Path};
+
+/// A guarantee that does not run, and that every report names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Exemption {
+    pub(crate) system: String,
+    pub(crate) guarantee: String,
+    pub(crate) reason: String,
+    /// Its line in the config file.
+    pub(crate) place: Place,
+}
+
+impl Exemption {
+    pub(super) fn new(system: &str, guarantee: String, reason: &Spanned<Option<String>>) -> Self {
+        let words: Vec<&str> = reason.value.iter().flat_map(|text| text.split_whitespace()).collect();
+        let place = Place { line: reason.referenced.line(), ..Place::default() };
+        Self { system: system.to_owned(), guarantee, reason: words.join(" "), place }
+    }
+
+    /// Gives it its file, and refuses it without a reason.
+    pub(super) fn resolve(&mut self, file: &Path) -> Result<(), ConfigError> {
+        self.place.file = file.to_owned().into();
+        if self.reason.is_empty() {
+            let problem = format!("the exemption has no reason; write `{}: why it does not apply`", self.guarantee);
+            return Err(ConfigError::Invalid { place: self.place.to_string(), problem });
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Exemption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} is exempt: {}", self.guarantee, self.system, self.reason)
+    }
+}

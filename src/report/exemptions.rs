@@ -1,0 +1,30 @@
+//! Shows people the guarantees that the config file exempts.
+
+use super::style::{Paint, Style, harmless};
+use crate::config_file::Exemption;
+use maud::Markup;
+
+const TITLE: &str = "Not tested: exempt";
+
+fn line(exemption: &Exemption) -> String {
+    harmless(&format!("{exemption} ({})", exemption.place))
+}
+
+pub(super) fn text(exemptions: &[Exemption], style: &Style) -> String {
+    if exemptions.is_empty() {
+        return String::new();
+    }
+    let lines: Vec<String> = exemptions.iter().map(|exemption| style.hanging("  ", &line(exemption))).collect();
+    format!("\n{}\n{}\n", style.paint(Paint::Strong, TITLE), lines.join("\n"))
+}
+
+pub(super) fn html(exemptions: &[Exemption]) -> Markup {
+    maud::html! {
+        @if !exemptions.is_empty() {
+            section {
+                h2 { (TITLE) }
+                div.card.notes { ul { @for exemption in exemptions { li { (line(exemption)) } } } }
+            }
+        }
+    }
+}
