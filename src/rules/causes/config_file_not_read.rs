@@ -27,7 +27,8 @@ pub(super) const RULE: Rule = Rule {
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     let without_file = facts.masters(observation).into_iter().filter(|(shard, _)| shard.config_file.as_deref() == Some(""));
-    without_file.filter_map(|(_, server)| unread(facts, server, "INFO reports no config_file")).collect()
+    let on_no_mount = |server: &Server| unmounted(facts).filter(|_| server.id == facts.redis.server.id);
+    without_file.filter_map(|(_, server)| unread(facts, server, "INFO reports no config_file").or_else(|| on_no_mount(server))).collect()
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

@@ -1,7 +1,7 @@
 //! A Sentinel monitors an address that is not the master.
 
 use crate::{
-    manifest::{Index, Source, roles::Sentinel},
+    manifest::{Index, Source, compose::is_loopback, roles::Sentinel},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         observation::ClientRoute,
@@ -65,7 +65,21 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     // A pod whose Service is missing has a finding of its own.
     let mut sentinels = facts.sentinels().into_iter().filter(|sentinel| !sentinel.server.names_as_master(&facts.redis.server));
-    sentinels.find_map(|sentinel| stray(facts.set, sentinel))
+    sentinels.find_map(|sentinel| stray(facts.set, sentinel).or_else(|| on_loopback(facts, sentinel)))
+}
+
+/// Sentinels that monitor their own pod, in which nothing else runs.
+fn on_loopback(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
+    let server = &sentinel.server;
+    let monitor = sentinel.monitors.first().filter(|_| server.configured_masters().all(|host| is_loopback(host)))?;
+    let workload = facts.workload(server)?;
+    let is_alone = workload.containers().filter(|container| !container.init).count() == 1 && server.starts.len() == 1;
+    let shares_network = workload.object.shares_loopback() || facts.field(server, "hostNetwork").is_some();
+    let is_as_written = server.id.image.is_official() && !server.config.has_unknown_lines();
+    let why = format!("the Sentinels watch no Redis: they monitor {}, and no Redis runs in their pod", monitor.host);
+    let explanation = Explanation::new(server, why).at(monitor.place.clone()).fix("Monitor the stable DNS name of the master.");
+    (is_alone && !shares_network && is_as_written)
+        .then(|| explanation.rests_on(Source::inferred("nothing gives them another master later")))
 }
 
 /// Sentinels that watch no Redis of the set.
