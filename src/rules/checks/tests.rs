@@ -367,3 +367,26 @@ fn a_service_over_all_roles_is_reported_without_a_client(#[case] service: &str, 
     let all = findings(&set(&format!("{SENTINELS}\nservice: {service}\ncontainer: {{args: [sh, -c, '{script}']}}")));
     assert_eq!(all.iter().any(|finding| finding.id == "service-selects-replicas"), is_found);
 }
+
+#[rstest::rstest]
+fn sentinels_in_pods_of_their_own_find_no_redis_on_loopback(#[values("127.0.0.1", "10.0.0.1")] host: &str) {
+    let script = format!("echo sentinel monitor m {host} 6379 1 > /tmp/s.conf; exec redis-sentinel /tmp/s.conf");
+    let container = json!({"name": "sentinel", "image": "redis:7", "args": ["sh", "-c", script]});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "watch"}, "spec": {"containers": [container]}});
+    let all = findings(&set(&format!("more: [{pod}]")));
+    assert_eq!(all.iter().any(|finding| finding.id == "sentinel-monitors-wrong-address"), host == "127.0.0.1");
+}
+
+#[rstest::rstest]
+#[case::an_overlap("pods-overlap", "kind: Deployment", "rollout", true)]
+#[case::another_event("pods-overlap", "kind: Deployment", "container-killed", false)]
+#[case::no_overlap("pods-overlap", "kind: Deployment\nspec: {strategy: {type: Recreate}}", "rollout", false)]
+#[case::a_quick_restart("empty-master-wipes-replicas", &format!("{SENTINELS}\ncontainer: {{args: [--save, '']}}"), "container-killed", true)]
+#[case::no_race("sigterm-not-delivered", "container: {args: [sh, -c, 'redis-server; true']}", "rollout", false)]
+fn a_run_without_a_symptom_refutes_no_race(#[case] id: &str, #[case] example: &str, #[case] event: &str, #[case] is_kept: bool) {
+    let set = set(example);
+    let roles = Roles::of(&set);
+    let facts = crate::rules::Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+    let observation = serde_json::from_value(json!({"event": event})).expect("an observation");
+    assert_eq!(crate::rules::diagnose(&facts, &observation, &[]).findings.iter().any(|finding| finding.id == id), is_kept);
+}
