@@ -160,6 +160,8 @@ impl Verify {
     /// Gives systems the features that a comparison asks for.
     pub(super) fn replace_features(&self, config: &mut Config) {
         for (name, features) in self.comparison().features {
+            // They may name guarantees that these features lack.
+            config.systems.exemptions.retain(|exemption| exemption.system != name);
             config.systems.own.entry(name).and_modify(|system| system.features = features);
         }
     }

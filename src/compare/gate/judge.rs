@@ -67,6 +67,7 @@ pub(super) async fn judge(
         }
     }
     changes.add_removed_rules();
+    changes.add_exemptions(&configs[0].systems, &configs[1].systems);
     changes.accept(|id, path| reason(configs, id, path));
     repeat_races(&runs, &sets, changes).await?;
     for set in all {

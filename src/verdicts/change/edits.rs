@@ -1,7 +1,10 @@
 //! What a change does to the text of a team's Rules.
 
 use super::{Change, Changes, Found, Turn};
-use crate::verdicts::Standing;
+use crate::{
+    config_file::{Exemption, Systems},
+    verdicts::Standing,
+};
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
@@ -56,6 +59,23 @@ impl Changes {
             if !self.changes.iter().any(|change| change.system == *system && change.subject == *id) {
                 self.changes.push(Change::of_removed_rule(system, id, promise));
             }
+        }
+    }
+
+    /// Names each exemption. A new one counts as a removed Rule, and none excuses a result that got worse.
+    pub(crate) fn add_exemptions(&mut self, old: &Systems, new: &Systems) {
+        for exemption in &new.exemptions {
+            let Exemption { system, guarantee, .. } = exemption;
+            let is_its = |change: &Change| change.system == *system && change.subject == *guarantee;
+            self.remarks.push(exemption.to_string());
+            if old.exemption(system, guarantee).is_some() {
+                self.changes.retain(|change| !is_its(change) || change.turn != Turn::AsBad);
+                continue;
+            }
+            // A worse result stays beside it, because a repetition may withdraw that.
+            self.changes.retain(|change| !is_its(change) || change.turn == Turn::Worse);
+            let removed = Change::of_removed_rule(system, guarantee, "a new exemption");
+            self.changes.push(Change { why: vec![exemption.to_string()], place: Some(exemption.place.clone()), ..removed });
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod coverage;
+mod exemptions;
 mod helm;
 mod invariance;
 mod layers;
