@@ -7,7 +7,7 @@ const FEATURE: &str = r#"Feature: Own
   Rule: The append-only file is on
     Scenario: it is read
       Given Redis runs
-      Then the setting "appendonly" of the running Redis is "yes"
+      Then the setting "appendonly" of Redis is "yes"
 "#;
 const PLAIN: &str = "systems: {own: {features: own.feature, manifests: k8s}}\n";
 const EXEMPT: &str = "systems: {own: {features: own.feature, manifests: k8s, exempt: {OWN-1: only a cache}}}\n";
