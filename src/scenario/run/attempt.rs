@@ -1,10 +1,10 @@
 //! Decides whether a case runs again, and why.
 
-use super::{Round, end::End};
+use super::{Round, end::End, load::Throttle};
 use crate::{
     scenario::{
         case::Case,
-        steps::{Circumstance, World},
+        steps::{Circumstance, World, survival::whole_run},
     },
     survival::Severity,
     verdicts::{Outcome, ScenarioResult, finding::Finding},
@@ -63,17 +63,17 @@ impl Attempt {
             Retry::Alone { message, .. } => {
                 next.reason = Some(format!("beside other scenarios, {message}; it ran again alone"));
                 next.is_alone = true;
-                next.earlier.warnings.extend(result.findings.iter().filter(|finding| finding.severity == Severity::Warning).cloned());
+                next.earlier.warnings.extend(result.findings().into_iter().filter(|finding| finding.severity == Severity::Warning));
             }
             Retry::OnRepairedCopy | Retry::WithoutExporter => {}
         }
         next
     }
 
-    /// Takes the attempts of the next round. Those that must run alone come last.
+    /// Takes the attempts of the next round. Those that may have the fewest jobs come last.
     pub(super) fn take_round(open: &mut Vec<Self>) -> Vec<Self> {
-        let are_alone = open.iter().all(|attempt| attempt.is_alone);
-        open.extract_if(.., |attempt| attempt.is_alone == are_alone).collect()
+        let most_jobs = open.iter().map(|attempt| attempt.jobs(usize::MAX)).max();
+        open.extract_if(.., |attempt| Some(attempt.jobs(usize::MAX)) == most_jobs).collect()
     }
 
     /// The most jobs that its round may have.
@@ -82,7 +82,7 @@ impl Attempt {
             return 1;
         }
         // The load of the first round may have caused the stall.
-        if self.reason.is_some() { of_run.div_ceil(4) } else { of_run }
+        if self.reason.is_some() { Throttle::up_to(of_run).jobs.div_ceil(4) } else { of_run }
     }
 
     /// A repetition excuses a time, and never a loss. If only an earlier attempt lost writes, its result counts, with the new time.
@@ -94,9 +94,10 @@ impl Attempt {
             }
             *result = ScenarioResult { retried: result.retried.take(), ..*earlier };
         }
+        let findings = result.survival.as_mut().map_or(&mut result.findings, |event| &mut event.details.findings);
         for warning in &self.earlier.warnings {
-            if !result.findings.iter().any(|finding| finding.has_cause_of(warning)) {
-                result.findings.push(warning.clone());
+            if !findings.iter().any(|finding| finding.has_cause_of(warning)) {
+                findings.push(warning.clone());
             }
         }
     }
@@ -129,6 +130,19 @@ impl Retry {
             _ => return None,
         };
         Some(Self::WithFewerJobs { message, has_loss })
+    }
+
+    /// Looks for lost writes in an attempt that ended before its steps did so, and names them in its outcome.
+    pub(super) async fn with_lost_writes(self, round: &Round<'_>, case: &Case, world: &World, end: &mut End) -> Self {
+        let Self::WithFewerJobs { message, has_loss: false } = self else { return self };
+        let limits_loss = |redis: &str| (round.limits)(&case.subject.system.name, redis).max_loss.is_some();
+        let loss = whole_run::lost_writes(world, limits_loss).await;
+        if let Some(loss) = loss.as_ref().filter(|loss| !message.contains(*loss))
+            && let Outcome::Broken { message: seen, .. } | Outcome::Failed { message: seen, .. } = &mut end.outcome
+        {
+            *seen = format!("{seen}; {loss}");
+        }
+        Self::WithFewerJobs { message, has_loss: loss.is_some() }
     }
 
     pub(super) fn after_late_step(end: &End) -> Option<Self> {
@@ -188,7 +202,8 @@ mod tests {
     #[rstest]
     fn a_repetition_after_a_stall_passes_only_if_nothing_was_lost(#[values(false, true)] has_loss: bool) {
         let mut end = End::new(Outcome::Passed);
-        end.fail(Failure::violated("seen").with_loss_if(has_loss).stalled_if(Some("a stall".into())));
+        let failure = if has_loss { Failure::violated("lost").with_loss() } else { Failure::violated("no master") };
+        end.fail(failure.stalled_if(Some("a stall".into())));
         let retry = Retry::after_load(&end, None).expect("it runs again");
         let mut repeated = result(Fate::Keeps, 700);
         Attempt::first(0).next(retry, &without_verdict()).keep_what_was_seen_earlier(&mut repeated);
@@ -198,19 +213,19 @@ mod tests {
     #[test]
     fn the_warnings_of_a_late_attempt_stay() {
         let findings = vec![Finding::warning("replica-cannot-log-in", String::new(), String::new(), None)];
-        let late = ScenarioResult { findings, ..result(Fate::Keeps, 9000) };
+        let late = ScenarioResult { findings, survival: None, ..result(Fate::Keeps, 9000) };
         let attempt = Attempt::first(0).next(Retry::Alone { message: String::new(), has_loss: false }, &late);
         for mut repeated in [result(Fate::Keeps, 700), late] {
             attempt.keep_what_was_seen_earlier(&mut repeated);
-            assert_eq!(repeated.findings.len(), 1);
+            assert_eq!(repeated.findings().len(), 1);
         }
     }
 
     #[rstest]
-    #[case::a_timeout(Failure::violated("no master").stalled_if(None), true)]
+    #[case::a_timeout(Failure::violated("no master").due_to(Some(Circumstance::Timeout)), true)]
     #[case::no_verdict(Failure::broken("the client does not answer"), true)]
-    #[case::a_wrong_answer(Failure::violated("the answer is 0"), false)]
-    #[case::a_loss(Failure::violated("3 writes are lost").with_loss_if(true).stalled_if(None), false)]
+    #[case::a_wrong_answer(Failure::violated("the answer is 0").stalled_if(None), false)]
+    #[case::a_loss(Failure::violated("3 writes are lost").with_loss().due_to(Some(Circumstance::Timeout)), false)]
     fn an_overload_excuses_only_what_it_can_cause(#[case] failure: Failure, #[case] runs_again: bool) {
         let mut end = End::new(Outcome::Passed);
         end.fail(failure);

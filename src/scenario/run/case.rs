@@ -66,7 +66,7 @@ impl Runner {
         }
 
         // Take what only the running deployment can tell, and take it down.
-        let mut retry = self.find_retry(attempt, case, round, &load, &mut world, &end).await;
+        let mut retry = self.find_retry(attempt, case, round, &load, &mut world, &mut end).await;
         self.gather_evidence(&mut world).await;
         if self.cancel.is_cancelled() {
             retry = None;
@@ -111,20 +111,24 @@ impl Runner {
         round: &Round<'_>,
         load: &Meter,
         world: &mut World,
-        end: &End,
+        end: &mut End,
     ) -> Option<Retry> {
         // A mutant is meant to fail, and its baseline has passed under the same load.
         let may_be_our_load = round.is_crowded && case.mutant.is_none();
         let overload = load.overload().filter(|_| may_be_our_load);
         if let Some(retry) = attempt.retry(case, world, end, overload.as_deref()).await {
-            return Some(retry);
+            return tokio::select! {
+                retry = retry.with_lost_writes(round, case, world, end) => Some(retry),
+                () = self.cancel.cancelled() => None,
+            };
         }
         if !may_be_our_load || !self.is_only_late(attempt.index, case, world, end).await {
             return None;
         }
         // This leaves the warnings about the whole run in the world, and the next attempt keeps them.
-        self.earn_tick(attempt.index, case, world, &mut End::new(Outcome::Passed)).await;
-        Retry::after_late_step(end)
+        let mut if_in_time = End::new(Outcome::Passed);
+        self.earn_tick(attempt.index, case, world, &mut if_in_time).await;
+        Retry::after_late_step(end).filter(|_| if_in_time.outcome == Outcome::Passed)
     }
 
     async fn gather_evidence(&self, world: &mut World) {

@@ -217,16 +217,13 @@ impl Failure {
     /// For a violation that depends on time. It is no verdict if the machine stalled.
     #[must_use]
     pub(crate) fn stalled_if(self, stall: Option<String>) -> Self {
-        if !self.is_violation() {
-            return self;
-        }
-        let circumstance = if stall.is_some() { Circumstance::Stall } else { self.circumstance.unwrap_or(Circumstance::Timeout) };
-        self.undecided_if(stall).due_to(Some(circumstance))
+        let circumstance = (self.is_violation() && stall.is_some()).then_some(Circumstance::Stall);
+        self.undecided_if(stall).due_to(circumstance)
     }
 
     #[must_use]
-    pub(crate) fn with_loss_if(self, has_loss: bool) -> Self {
-        Self { has_loss, ..self }
+    pub(crate) fn with_loss(self) -> Self {
+        Self { has_loss: true, ..self }
     }
 
     pub(crate) fn has_loss(&self) -> bool {

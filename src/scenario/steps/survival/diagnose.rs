@@ -5,7 +5,7 @@ use crate::{
     manifest::Index,
     rules,
     rules::{Diagnosis, Facts},
-    scenario::steps::{Failure, Step, World, survival::judge},
+    scenario::steps::{Circumstance, Failure, Step, World, survival::judge},
     survival::{
         Severity,
         check::{STALLED, check},
@@ -68,7 +68,7 @@ pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen:
             symptom.kind = SymptomKind::Lost { shard };
         }
     }
-    let failure = world.with_findings(run, Failure::violated(seen).with_loss_if(true), symptoms).await;
+    let failure = world.with_findings(run, Failure::violated(seen).with_loss(), symptoms).await;
     world.stage.blame_persistence(failure)
 }
 
@@ -96,7 +96,9 @@ async fn try_findings(world: &mut World, run: &Run, failure: Failure, mut sympto
     }
     let failure = match crash.filter(|_| is_unhealthy) {
         Some(crash) => crash,
-        None if symptoms.iter().any(|symptom| symptom.kind.depends_on_time()) => unless_stalled(run, failure),
+        None if symptoms.iter().any(|symptom| symptom.kind.depends_on_time()) => {
+            unless_stalled(run, failure.due_to(Some(Circumstance::Timeout)))
+        }
         None => failure,
     };
     // The guarantee forbids what the manifests may allow.

@@ -6,7 +6,7 @@ use crate::{
     rules,
     rules::{Facts, StandIn},
     scenario::steps::{
-        Failure, Step, World,
+        Circumstance, Failure, Step, World,
         survival::{deploy, workers},
     },
     survival::{
@@ -113,12 +113,7 @@ async fn finish(world: &mut World, run: &Run) -> Step<(Observation, Checked)> {
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
     let checked = check(&observation);
     if let Some(reason) = &checked.undecided {
-        let loss = checked.symptoms.iter().find(|symptom| symptom.kind.is_loss() && symptom.severity == Severity::Error);
-        let message =
-            loss.filter(|loss| !reason.contains(&loss.text)).map_or_else(|| reason.clone(), |loss| format!("{reason}; {}", loss.text));
-        return Err(Failure::broken(message)
-            .with_loss_if(loss.is_some())
-            .due_to(checked.stalled.then_some(crate::scenario::steps::Circumstance::Stall)));
+        return Err(Failure::broken(reason).due_to(checked.stalled.then_some(Circumstance::Stall)));
     }
     if checked.recovered == Some(false) || !observation.before.problems.is_empty() {
         needs_all_tools(&observation, plan)?;
@@ -145,7 +140,9 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> S
     let seen = checked.symptoms.iter().find(|symptom| symptom.severity == worst).map(|symptom| symptom.text.as_str());
     let message = decisive().map(|finding| finding.text.as_str()).chain(seen).collect::<Vec<_>>().join("\n");
     let places = decisive().filter_map(|finding| finding.place.clone());
+    let is_timeout = decisive().all(rules::is_unexplained) && has_only_timeouts(&checked);
     let verdict = match worst {
+        Severity::Error if is_timeout => Err(Failure::violated(message).standing_at(places).due_to(Some(Circumstance::Timeout))),
         Severity::Error => Err(Failure::violated(message).standing_at(places)),
         Severity::Untested => Err(Failure::skipped(message).standing_at(places)),
         Severity::Warning => Ok(()),
@@ -201,6 +198,11 @@ pub(crate) async fn discard_if_limited(world: &mut World, outcome: &Outcome) -> 
 /// Forgets what the scenario's event has measured.
 pub(crate) fn discard_event(world: &mut World) {
     world.engine.result = None;
+}
+
+fn has_only_timeouts(checked: &Checked) -> bool {
+    let mut errors = checked.symptoms.iter().filter(|symptom| symptom.severity == Severity::Error);
+    errors.all(|symptom| symptom.kind.depends_on_time() && !symptom.kind.is_loss())
 }
 
 /// Adds what the tags show where the images did not run. Manifests without a Redis have no plan.

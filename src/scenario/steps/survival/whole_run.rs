@@ -6,6 +6,7 @@ use crate::{
     survival::{
         Event, Severity,
         check::check,
+        observation::Observation,
         result::{Symptom, SymptomKind},
         run::Plan,
     },
@@ -26,15 +27,7 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
     judge::explain_crashes(world, &run).await?;
     let mut observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
-    let mut symptoms = check(&observation).symptoms;
-    // A procedure is no event. It may end Redis without grace, so it must keep what a forced deletion keeps.
-    if observation.event.is_none() && !allows_loss {
-        observation.event = Some(Event::PodForceDeleted);
-        let is_due = |symptom: &Symptom| matches!(symptom.kind, SymptomKind::Lost { .. }) && symptom.severity == Severity::Error;
-        let losses: Vec<Symptom> = check(&observation).symptoms.into_iter().filter(is_due).collect();
-        observation.event = observation.event.filter(|_| !losses.is_empty());
-        symptoms.extend(losses);
-    }
+    let mut symptoms = symptoms_of(&mut observation, allows_loss);
     symptoms.retain(|symptom| !is_allowed_loss(symptom, allows_loss));
 
     // As in `verify PATH`, what does not matter for the use of this Redis is a hint.
@@ -49,6 +42,38 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
         findings.retain(|finding| !rules::is_override(finding));
     }
     Ok(findings.into_iter().map(|finding| Finding { severity: Severity::Warning, events: Vec::new(), ..finding }).collect())
+}
+
+/// The writes that a scenario has lost which ended early. If `limits_loss` holds for the name of its Redis, a loss that the
+/// settings allow counts too.
+pub(crate) async fn lost_writes(world: &World, limits_loss: impl Fn(&str) -> bool) -> Option<String> {
+    let run = world.engine.run.as_ref()?;
+    if world.grounds.allows_loss || world.grounds.data_was_deleted {
+        return None;
+    }
+    // An event has read its writes back itself.
+    if world.stage.case.tagged_event().is_none()
+        && let Err(error) = Box::pin(run.conclude(true)).await
+    {
+        tracing::debug!(%error, "the writes cannot be read back, so only the losses that the steps saw are known");
+    }
+    let symptoms = symptoms_of(&mut run.observation.borrow().clone(), false);
+    let is_strict = limits_loss(&run.plan.redis.server.id.workload.to_string());
+    let mut losses = symptoms.into_iter().filter(|symptom| symptom.kind.is_loss());
+    losses.find(|loss| is_strict || loss.severity == Severity::Error).map(|loss| loss.text)
+}
+
+fn symptoms_of(observation: &mut Observation, allows_loss: bool) -> Vec<Symptom> {
+    let mut symptoms = check(observation).symptoms;
+    // A procedure is no event. It may end Redis without grace, so it must keep what a forced deletion keeps.
+    if observation.event.is_none() && !allows_loss {
+        observation.event = Some(Event::PodForceDeleted);
+        let is_due = |symptom: &Symptom| matches!(symptom.kind, SymptomKind::Lost { .. }) && symptom.severity == Severity::Error;
+        let losses: Vec<Symptom> = check(observation).symptoms.into_iter().filter(is_due).collect();
+        observation.event = observation.event.filter(|_| !losses.is_empty());
+        symptoms.extend(losses);
+    }
+    symptoms
 }
 
 /// Whether it is a loss that the scenario or the settings allow. The checker makes a warning of the latter.
