@@ -240,6 +240,11 @@ impl View {
 }
 
 impl Member {
+    /// A sidecar that crash-loops runs for a moment after each restart, and is not seen as blocked then.
+    pub(crate) fn is_unready_after_restart(&self) -> bool {
+        !self.ready && !self.restarted.is_empty()
+    }
+
     pub(crate) fn redis(&self) -> Option<&Redis> {
         if let State::Redis(redis) = &self.state { Some(redis) } else { None }
     }

@@ -202,9 +202,7 @@ impl Run {
         self.watch(async |view| {
             let may_start = |member: &Member| {
                 let is_left_out = |name| self.deployment.server(member).is_ok_and(|server| server.left_out.contains(name));
-                // A sidecar that crash-loops runs for a moment after each restart.
-                let has_just_restarted = !member.ready && !member.restarted.is_empty();
-                (has_just_restarted || member.blocked_sidecar.as_ref().is_some_and(|name| !is_left_out(name)))
+                (member.is_unready_after_restart() || member.blocked_sidecar.as_ref().is_some_and(|name| !is_left_out(name)))
                     && permanent_obstacle(&self.deployment.pod(member).json, "", RESTARTS).is_none()
             };
             let is_waiting = view.at_ms < until && view.members.iter().any(may_start);

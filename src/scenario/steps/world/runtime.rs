@@ -207,7 +207,7 @@ async fn await_ready(world: &mut World, limit: Option<Duration>) -> Step {
 
 /// Fails if another container keeps a pod out of its Services.
 async fn sidecars_run(world: &mut World, run: &Run) -> Step {
-    if run.view().members.iter().all(|member| member.blocked_sidecar.is_none()) {
+    if run.view().members.iter().all(|member| member.blocked_sidecar.is_none() && !member.is_unready_after_restart()) {
         return Ok(());
     }
     run.await_sidecars().await?;
