@@ -23,7 +23,7 @@ const NAMES: [(Tool, &str); 8] = [
     (Tool::Helm, "helm"),
     (Tool::Sudo, "sudo doas"),
     (Tool::Outside, "argocd crictl ctr flux helmfile k0s k3d k3s kind kubectx kubens microk8s minikube oc velero"),
-    (Tool::Outside, "ansible ansible-playbook killall scp service sftp ssh su systemctl"),
+    (Tool::Outside, "ansible ansible-playbook killall pkill scp service sftp ssh su systemctl"),
     (Tool::Outside, "aws az gcloud gsutil mc rclone restic s3cmd terraform tofu"),
 ];
 
