@@ -7,7 +7,10 @@ pub(in crate::manifest) mod settings;
 use super::{ServicePort, environment::Variable, mounted::File};
 use crate::manifest::{Container, Index, ObjectKey, Place, json::list};
 use serde_json::Value;
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet},
+    net::IpAddr,
+};
 
 /// One way in which a container names a Service of Redis.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,20 +92,32 @@ pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], fil
     found
 }
 
-/// Whether a container names a domain or an IP address outside its namespace. A file name with two dots counts too.
+/// Whether a container names a domain or an IP address that is no Service of its manifests.
 pub(in crate::manifest) fn may_name_outside_host(set: &Index<'_>, container: &Container<'_>) -> bool {
     let environment = set.environment(container);
     let files = set.mounted_files(container);
     let mut hosts = texts(container, &environment, &files).flat_map(|text| address::Address::within(text, false)).flat_map(|one| one.hosts);
-    hosts.any(|(host, port)| is_outside(&host, port, container.workload.object.namespace()))
+    hosts.any(|(host, _)| is_remote_name(&host) && !is_service(set, &host, container.workload.object.namespace()))
 }
 
-fn is_outside(host: &str, port: Option<u16>, namespace: &str) -> bool {
-    let name = host.trim_matches('.').trim_end_matches(".cluster.local").trim_end_matches(".svc");
-    let is_domain = name.matches('.').count() + usize::from(port.is_some()) >= 2 || host.contains(".svc");
-    let is_in_namespace = name.rsplit('.').next() == Some(namespace);
-    let is_pod_of_service = name.split_once('.').is_some_and(|(pod, rest)| pod.ends_with(char::is_numeric) && !rest.contains('.'));
-    is_domain && !is_in_namespace && !is_pod_of_service && name != "127.0.0.1"
+/// In doubt, a word with a dot is a host.
+fn is_remote_name(word: &str) -> bool {
+    /// Endings of files, and of the calls in a Lua script.
+    const NO_DOMAINS: [&str; 15] =
+        ["acl", "aof", "call", "conf", "crt", "csv", "json", "key", "log", "lua", "pem", "rdb", "redis", "sh", "txt"];
+    if let Ok(address) = word.parse::<IpAddr>() {
+        return !address.is_loopback() && !address.is_unspecified();
+    }
+    let Some((_, ending)) = word.trim_end_matches('.').rsplit_once('.') else { return false };
+    let follows_variable = word.starts_with(".svc");
+    ending.starts_with(char::is_alphabetic) && !NO_DOMAINS.contains(&ending) && !follows_variable
+}
+
+/// Whether it names a Service of the manifests, or one of its pods.
+fn is_service(set: &Index<'_>, host: &str, from: &str) -> bool {
+    set.all.of_kind("Service").any(|service| {
+        leads_to(host, &ServicePort { key: service.key(), port: 0, headless: true, pointer: String::new(), tls: false }, from)
+    })
 }
 
 fn texts<'a>(container: &Container<'a>, environment: &'a [Variable], files: &'a [File]) -> impl Iterator<Item = &'a str> {
@@ -161,6 +176,9 @@ mod tests {
     #[case("redis-cli -h redis SET user:1 a; echo wait...; sh seed.sh", true)]
     #[case("redis-cli -h redis.default.svc.cluster.local PING redis-0.redis:6379", true)]
     #[case("redis-cli -h cache.prod.example --scan | xargs redis-cli -h redis DEL", false)]
+    #[case("VERSION=7.2.4; echo bind 0.0.0.0; redis-cli -h redis.${NAMESPACE}.svc.cluster.local PING", true)]
+    #[case("redis-cli -h redis.prod FLUSHALL", false)]
+    #[case("redis-cli -h redis-6.prod.svc.cluster.local FLUSHALL", false)]
     #[case("redis-cli -h redis REPLICAOF 192.0.2.1 6379", false)]
     #[case("redis-cli -u redis://old.example:6379 FLUSHALL", false)]
     fn a_job_that_names_an_outside_host_does_not_only_set_redis_up(#[case] script: &str, #[case] sets_up: bool) {
