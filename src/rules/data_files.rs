@@ -4,19 +4,20 @@ use crate::{
     base::{glob::Glob, products},
     manifest::{
         normal,
-        roles::{Command, Script, Server},
+        roles::{Command, Script, Server, commands_of},
     },
     rules::Facts,
 };
 use std::path::{Path, PathBuf};
 
 /// Programs and words of the shell that change the content of no file, except by a redirection.
-const HARMLESS: &str = ": [ [[ awk base64 basename break case cat cd chgrp chmod chown continue cut date declare df dig dirname \
-    docker-entrypoint.sh done du echo envsubst esac exit export expr false fi for function getent grep head hostname id kill local ls \
-    md5sum mkdir mktemp nc nproc nslookup openssl ping printenv printf pwd read readonly return seq set sha1sum sha256sum shift sleep sort \
-    stat sync sysctl tail test touch tr trap true ulimit umask uname unset wait wc which whoami";
+const HARMLESS: &str = ": [ [[ awk base64 basename bc break case cat cd chgrp chmod chown continue cut date declare df dig dirname done \
+    du echo envsubst esac exit export expr false fi for free function getent grep head hostname id jq kill local \
+    logger ls md5sum mkdir mktemp nc nproc nslookup pgrep ping printenv printf ps pwd read readlink readonly \
+    realpath return seq set sha1sum sha256sum shift shopt sleep stat sync sysctl tail test touch tr true type ulimit \
+    umask uname uniq unset wait wc which whoami";
 /// What makes `redis-cli` leave the data as it is.
-const QUESTIONS: &[&str] = &["ping", "info", "role", "sentinel", "cluster", "acl"];
+const QUESTIONS: &[&str] = &["ping", "info", "role", "sentinel", "meet", "nodes", "acl", "save", "bgsave", "shutdown", "--version"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
@@ -31,6 +32,7 @@ pub(super) enum Effect {
 pub(super) struct DataFiles {
     paths: Vec<PathBuf>,
     working_directory: PathBuf,
+    has_official_entry_point: bool,
 }
 
 /// The append-only files of Redis 6 and of later versions.
@@ -49,7 +51,7 @@ impl DataFiles {
         let paths: Vec<PathBuf> = names.iter().filter_map(|name| own.path_in(container, &format!("{directory}/{name}"))).collect();
         let of_image = if container.image().is_official() { "/data" } else { "/" };
         let working_directory = container.json["workingDir"].as_str().unwrap_or(of_image).into();
-        (!paths.is_empty()).then_some(Self { paths, working_directory })
+        (!paths.is_empty()).then_some(Self { paths, working_directory, has_official_entry_point: container.image().is_official() })
     }
 
     /// All data files of the Redis under test.
@@ -68,8 +70,16 @@ impl DataFiles {
             // The repair that turns on the append-only file converts the snapshot in this way.
             "mv" if operands == ["temp.rdb", "appendonly.aof"] => Effect::None,
             "mv" | "cp" | "ln" | "install" => self.of_copy(command, &operands),
+            "trap" => self.of_trap(operands.first().map_or("", String::as_str)),
+            "command" if command.has_argument("-v") => Effect::None,
+            "docker-entrypoint.sh"
+                if self.has_official_entry_point && command.arguments().first().is_none_or(|first| is_for_server(first)) =>
+            {
+                Effect::None
+            }
+            "sed" if !command.arguments().iter().any(|word| word.starts_with('-') && word.contains('i')) => Effect::None,
             "sed" => self.on_paths(command, operands.last().cloned().as_slice(), Effect::Unknown),
-            "tee" | "truncate" => self.on_paths(command, &operands, Effect::Unknown),
+            "tee" | "truncate" | "openssl" | "sort" => self.on_paths(command, &operands, Effect::Unknown),
             "find" => self.of_find(command),
             "xargs" if operands.first().is_some_and(|program| is_harmless(program)) => Effect::None,
             _ if command.is_redis_cli() && QUESTIONS.iter().any(|word| command.has_argument(word)) => Effect::None,
@@ -77,6 +87,16 @@ impl DataFiles {
             _ => Effect::Unknown,
         };
         of_program.max(self.on_paths(command, command.output.as_slice(), Effect::Unknown))
+    }
+
+    fn of_trap(&self, action: &str) -> Effect {
+        // One word names a function, whose commands are listed.
+        if !action.contains([' ', '/']) {
+            return Effect::None;
+        }
+        let commands = commands_of(&["sh", "-c", action].map(serde_json::Value::from));
+        let is_harmless = commands.iter().all(|command| command.program() != "trap" && self.effect_of(command) == Effect::None);
+        if is_harmless { Effect::None } else { Effect::Unknown }
     }
 
     fn of_copy(&self, command: &Command, operands: &[String]) -> Effect {
@@ -113,7 +133,7 @@ impl DataFiles {
     }
 
     fn on_paths(&self, command: &Command, words: &[String], effect: Effect) -> Effect {
-        words.iter().map(|word| self.on_path(command, word, effect)).max().unwrap_or(Effect::None)
+        words.iter().flat_map(|word| alternatives(word)).map(|word| self.on_path(command, &word, effect)).max().unwrap_or(Effect::None)
     }
 
     /// `effect` if the word stands for a data file.
@@ -142,4 +162,20 @@ fn is_harmless(program: &str) -> bool {
 fn is_recursive(command: &Command) -> bool {
     let mut letters = command.arguments().iter().filter(|word| !word.starts_with("--")).filter_map(|word| word.strip_prefix('-'));
     command.program() == "find" || command.has_argument("--recursive") || letters.any(|flags| flags.contains(['r', 'R', 'a']))
+}
+
+/// Whether the official entry point starts the server if this is its first argument.
+fn is_for_server(argument: &str) -> bool {
+    argument.starts_with('-') || argument.ends_with(".conf") || products::is_redis_with(argument, "-server")
+}
+
+/// `a/{b,c}` stands for `a/b` and `a/c`.
+fn alternatives(word: &str) -> Vec<String> {
+    if let Some((before, rest)) = word.split_once('{')
+        && let Some((list, after)) = rest.split_once('}')
+        && list.contains(',')
+    {
+        return list.split(',').map(|part| format!("{before}{part}{after}")).collect();
+    }
+    vec![word.to_owned()]
 }

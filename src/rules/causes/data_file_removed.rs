@@ -85,5 +85,5 @@ fn removal(facts: &Facts<'_>) -> Option<Command> {
 
 /// The first command that has at least this effect on the files.
 fn first_with(effect: Effect, script: &Script<'_>, files: &DataFiles) -> Option<Command> {
-    script.start.iter().chain(&script.post_start).chain(&script.pre_stop).find(|command| files.effect_of(command) >= effect).cloned()
+    script.at_start().chain(&script.pre_stop).find(|command| files.effect_of(command) >= effect).cloned()
 }

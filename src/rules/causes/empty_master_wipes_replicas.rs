@@ -1,7 +1,11 @@
 //! A master restarts without its data and the replicas copy that.
 
 use crate::{
-    manifest::{Edit, applications::Use, roles::Volume},
+    manifest::{
+        Edit,
+        applications::Use,
+        roles::{Command, Volume},
+    },
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         Event,
@@ -80,8 +84,17 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 /// The restart races with the failover, unless the start waits or asks the Sentinels.
 fn race(facts: &Facts<'_>) -> Option<Explanation> {
     let found = check(facts)?;
-    let waits = facts.may_run(&facts.redis.server, |command| command.program() == "sleep");
-    (!waits && !super::second_master::asks_sentinels(facts)).then(|| found.of_event(Event::ContainerKilled))
+    let monitors = facts.sentinels().into_iter().flat_map(|sentinel| &sentinel.monitors);
+    let down_after_ms = monitors.map(|monitor| monitor.down_after).max().unwrap_or(0);
+    // Init containers do not run again when a container restarts.
+    let own = facts.scripts(&facts.redis.server).pop()?;
+    let is_ordered = own.at_start().any(|command| may_sleep_longer(command, down_after_ms) || super::second_master::is_question(command));
+    (!is_ordered).then(|| found.of_event(Event::ContainerKilled))
+}
+
+fn may_sleep_longer(command: &Command, milliseconds: u64) -> bool {
+    let seconds = command.arguments().first().and_then(|time| time.split(['.', 's']).next()?.parse::<u64>().ok());
+    command.program() == "sleep" && seconds.is_none_or(|seconds| seconds.saturating_mul(1000) > milliseconds)
 }
 
 /// The append-only file helps only on a volume that outlives the pod. A cache that turns all persistence off means it.

@@ -45,11 +45,11 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 /// Whether a command that runs at the start asks a Sentinel. Their port in a config file, or their own start script, does not count.
-pub(super) fn asks_sentinels(facts: &Facts<'_>) -> bool {
+fn asks_sentinels(facts: &Facts<'_>) -> bool {
     facts.may_run(&facts.redis.server, is_question)
 }
 
-fn is_question(command: &Command) -> bool {
+pub(super) fn is_question(command: &Command) -> bool {
     const QUESTIONS: &[&str] = &[
         "get-master-addr-by-name",
         "get-primary-addr-by-name",

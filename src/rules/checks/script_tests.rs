@@ -56,6 +56,8 @@ fn prepend(line: &str, value: &mut Value) {
 #[case::an_error_message("printf '%s\\n' \"BAIT $REDIS_PASSWORD $HOSTNAME `hostname`\" >&2")]
 #[case::a_banner("cat <<END\nBAIT\nEND")]
 #[case::in_a_function("greet() { if true; then echo 'BAIT'; fi; }; greet")]
+#[case::through_a_function("log() { echo \"$*\"; }; log 'BAIT'")]
+#[case::through_a_pipe("echo 'BAIT' | tee -a /tmp/start.log")]
 fn a_line_without_effect_changes_no_finding(#[case] line: &str) {
     let line = line.replace("BAIT", BAIT);
     for example in examples() {
@@ -133,6 +135,10 @@ fn the_shell_decides_who_gets_sigterm(#[case] tag: &str, #[case] script: &str, #
 #[case("rm -f /data/$HOSTNAME", "unknown")]
 #[case("mv /data/appendonlydir /tmp", "unknown")]
 #[case("> /data/dump.rdb", "unknown")]
+#[case("rm /data/{a.pid,dump.rdb}", "found")]
+#[case("trap 'rm -rf /data/*' EXIT", "unknown")]
+#[case("openssl enc -d -in /a -out /data/dump.rdb", "unknown")]
+#[case("command -v redis-cli && redis-cli --version", "keeps")]
 #[case("tidy-up", "unknown")]
 fn only_the_removal_of_a_data_file_is_one(#[case] command: &str, #[case] expected: &str) {
     let script = format!("{command}; exec redis-server --dir /data");

@@ -26,8 +26,13 @@ const OFFERED: Limits = Limits { connect_ms: 5000, answer_ms: 10_000 };
 const SHORT: (u32, u64) = (4, 200);
 
 /// The document gives the dispatcher no API, so another one than ours violates nothing.
-const API: ExampleApi =
-    ExampleApi { program: "dispatcher", requests: "POST /jobs, GET /jobs, GET /jobs/ID", probes: &["/healthz", "/readyz", "/jobs"] };
+const API: ExampleApi = ExampleApi {
+    system: "agentsmith",
+    guarantees: &["BUS-5", "BUS-12"],
+    program: "dispatcher",
+    requests: "POST /jobs, GET /jobs, GET /jobs/ID",
+    probes: &["/healthz", "/readyz", "/jobs"],
+};
 
 /// A job that an earlier step submitted.
 #[derive(Clone, Debug, serde::Deserialize)]

@@ -16,6 +16,9 @@ const DEFAULT_PORT: u64 = 8080;
 
 /// What steps expect of an application, beyond what the document asks.
 pub(crate) struct ExampleApi {
+    pub(crate) system: &'static str,
+    /// The ids of the guarantees that need it.
+    pub(crate) guarantees: &'static [&'static str],
     /// The example server that has it.
     pub(crate) program: &'static str,
     /// The requests that the steps send.
@@ -32,7 +35,7 @@ impl ExampleApi {
         if let Some(without) = applied.without_program.iter().find(|without| without.owner == id.workload && without.container == id.name) {
             let why = without.reason.as_deref().unwrap_or("no program here stands for it");
             let entry = format!("images: {{ \"{}\": /path/to/program }}", without.image);
-            let reason = format!("{why}; {}. Name a program with that API in {FILE}:  {entry}", self.need());
+            let reason = format!("{why}; {}. In {FILE}, list it under `exempt`, or name a program with that API:  {entry}", self.need());
             return Err(Failure::unsupported(Capability::Program(without.image.clone()), reason));
         }
         stage.has_a_program(&id.workload, self.program)?;
@@ -47,11 +50,14 @@ impl ExampleApi {
 
     /// The scenario is not tested, because the application lacks this API. That is no fault of the manifests.
     pub(crate) fn missing(&self, seen: &str) -> Failure {
+        let entries: Vec<String> = self.guarantees.iter().map(|id| format!("      {id}: our application has another API")).collect();
         Failure::skipped(format!(
             "{}; {}. In {FILE}, name a program with that API under `images`, or exempt the guarantee:\n\
-            systems:\n  SYSTEM:\n    exempt:\n      ID: why it does not apply",
+            systems:\n  {}:\n    exempt:\n{}",
             self.need(),
-            seen.replace('\n', " ")
+            seen.replace('\n', " "),
+            self.system,
+            entries.join("\n")
         ))
     }
 

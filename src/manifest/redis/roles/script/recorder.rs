@@ -61,8 +61,16 @@ impl Command {
     }
 
     fn is_message(&self) -> bool {
-        !self.is_captured && PRINTERS.contains(&self.program())
+        !self.is_captured && (PRINTERS.contains(&self.program()) || self.copies_to_log())
     }
+
+    fn copies_to_log(&self) -> bool {
+        self.program() == "tee" && self.arguments().iter().all(|word| word.starts_with('-') || is_log(word))
+    }
+}
+
+fn is_log(path: &str) -> bool {
+    path.ends_with(".log") || ["/dev/std", "/dev/null", "/proc/"].iter().any(|log| path.starts_with(log))
 }
 
 /// Whether a line has these whole words in a row. Case, punctuation and the dashes of an option do not count.
@@ -147,6 +155,12 @@ impl Recorder {
             self.next_function = command.arguments().first().cloned();
             self.keyword(command.arguments().get(1).map_or("", String::as_str));
         }
+        if command.copies_to_log()
+            && let Some(source) = self.commands.last_mut().filter(|source| source.output.is_none())
+        {
+            source.is_captured = false;
+            self.current.first = self.commands.len() - 1;
+        }
         // A `$(…)` in a message is a part of that message.
         if !command.is_message() && !matches!(command.program(), "fi" | "done" | "esac") {
             self.capture(self.current.first..self.commands.len());
@@ -157,7 +171,7 @@ impl Recorder {
 
     /// Ends the current command, whose output goes to a pipe, to a file, or to neither.
     pub(super) fn end(&mut self, is_piped: bool, file: Option<&str>) {
-        let file = file.filter(|path| !["/dev/std", "/dev/null", "/proc/"].iter().any(|log| path.starts_with(log)));
+        let file = file.filter(|path| !is_log(path));
         let ended = std::mem::replace(&mut self.current, Current { first: self.commands.len(), ..Current::default() });
         if is_piped || file.is_some() {
             self.capture(ended.first..self.commands.len());
@@ -197,7 +211,9 @@ impl Recorder {
                 self.capture(body);
             }
         }
-        self.commands.retain(|command| !command.is_message());
+        let only_prints = |body: &Range<usize>| self.commands[body.clone()].iter().all(Command::is_message);
+        let loggers: BTreeSet<&str> = self.functions.iter().filter(|(_, body)| only_prints(body)).map(|(name, _)| name.as_str()).collect();
+        self.commands.retain(|command| !command.is_message() && !loggers.contains(command.program()));
         self.commands
     }
 }

@@ -24,8 +24,13 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{fmt, sync::Arc, time::Duration};
 
-const API: ExampleApi =
-    ExampleApi { program: "cache-client", requests: "/redis, /things, /workload, /watch", probes: &["/healthz", "/metrics", "/redis"] };
+const API: ExampleApi = ExampleApi {
+    system: "aikernel",
+    guarantees: &["HA-23", "HA-24"],
+    program: "cache-client",
+    requests: "/redis, /things, /workload, /watch",
+    probes: &["/healthz", "/metrics", "/redis"],
+};
 
 /// What earlier steps let the clients do.
 #[derive(Debug, Default)]
