@@ -561,9 +561,3 @@ Feature: Aliases
     Unsafe fix: Set `resources.limits.memory` to `<memory>` and `resources.limits.cpu` to `<cpu>`.
     Then the field "/resources/limits/cpu" of the Redis container is "<cpu>"
     And the field "/resources/limits/memory" of the Redis container is "<memory>"
-
-  @step
-  Scenario: Redis takes no more writes
-    Makes a Redis without replicas refuse every write. Reads still work.
-    When "CONFIG SET min-replicas-to-write 1" is sent to the master
-    Then the answer is a success

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     base::wait::{Look, Until},
+    plan::spec::declare,
     scenario::steps::{Failure, Premise, Step, World, data},
     survival::traffic::{Called, Load},
     systems::mcp::{
@@ -265,4 +266,12 @@ async fn the_server_has_these_tenants(world: &mut World, server: String, count: 
         world.stage.note(format!("{server} works for {} tenants while their keys are hidden", called.len()));
     }
     Ok(())
+}
+
+declare!(redis_takes_no_more_writes: InjectsFault);
+/// Makes Redis refuse every write. Reads still work.
+#[when("Redis takes no more writes")]
+async fn redis_takes_no_more_writes(world: &mut World) -> Step {
+    // It has no replica.
+    world.in_database(0, &["CONFIG", "SET", "min-replicas-to-write", "1"]).await.map(drop)
 }
