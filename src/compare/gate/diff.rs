@@ -1,10 +1,7 @@
 //! The files that a change alters, from the top of the repository.
 
 use super::version::Version;
-use crate::{
-    manifest::{LoadOptions, ManifestSet, Object, inputs::InputGraph, is_manifest_name, meaning, relative},
-    scenario::problem::Problem,
-};
+use crate::manifest::{LoadOptions, ManifestSet, Object, inputs::InputGraph, is_manifest_name, meaning, relative};
 use std::{
     collections::BTreeSet,
     fs,
@@ -21,7 +18,7 @@ pub(super) struct Diff {
 }
 
 impl Diff {
-    pub(super) fn of(changed: &[PathBuf], versions: &[Version; 2], options: &LoadOptions) -> Result<Self, Problem> {
+    pub(super) fn of(changed: &[PathBuf], versions: &[Version; 2], options: &LoadOptions) -> Self {
         let is_edited = |path: &&PathBuf| {
             let [before, after] = versions.each_ref().map(|version| meaning(&version.top.join(path)));
             before != after || before.is_none()
@@ -29,11 +26,11 @@ impl Diff {
         let edited: BTreeSet<PathBuf> = changed.iter().filter(is_edited).cloned().collect();
         let [before, after] =
             versions.each_ref().map(|version| edited.iter().flat_map(|file| objects_in(version, file)).collect::<Vec<_>>());
-        let (old, new) = (reached(&versions[0], &edited, options)?, reached(&versions[1], &edited, options)?);
+        let (old, new) = (reached(&versions[0], &edited, options), reached(&versions[1], &edited, options));
         let dropped = old.difference(&new).filter(|file| !edited.contains(*file)).flat_map(|file| objects_in(&versions[0], file));
         let dropped = dropped.filter(|object| matches!(object.kind(), "PersistentVolumeClaim" | "Namespace"));
         let objects: Vec<Object> = differing(&before, &after).cloned().chain(dropped).collect();
-        Ok(Self { changed: changed.iter().cloned().collect(), edited, objects })
+        Self { changed: changed.iter().cloned().collect(), edited, objects }
     }
 
     pub(super) fn changes(&self, file: &Path) -> bool {
@@ -52,11 +49,11 @@ pub(super) fn objects_in(version: &Version, file: &Path) -> Vec<Object> {
 }
 
 /// The files that the kustomizations and releases in these files lead to.
-fn reached(version: &Version, files: &BTreeSet<PathBuf>, options: &LoadOptions) -> Result<BTreeSet<PathBuf>, Problem> {
+fn reached(version: &Version, files: &BTreeSet<PathBuf>, options: &LoadOptions) -> BTreeSet<PathBuf> {
     let roots: Vec<PathBuf> =
         files.iter().filter(|file| is_manifest_name(file)).map(|file| relative(&version.folder, &version.top.join(file))).collect();
     let inputs = InputGraph::within(&version.top, options.rooted_at(&version.folder)).inputs(&roots);
-    Ok(inputs.files.iter().filter_map(|file| version.in_repository(file)).collect())
+    inputs.files.iter().filter_map(|file| version.in_repository(file)).collect()
 }
 
 /// The objects that only one side has in this form.

@@ -9,41 +9,39 @@ use super::{
 use crate::{
     base::root::Under as _,
     manifest::{Listed, Object, ObjectKey, POLICIES, Roles, has_redis_below, is_built_in, mentions_redis},
-    scenario::problem::Problem,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 type Names = BTreeSet<String>;
 
-pub(super) async fn render(sides: &mut [Side<'_>; 2], diff: &Diff) -> Result<(), Problem> {
+pub(super) async fn render(sides: &mut [Side<'_>; 2], diff: &Diff) {
     let mut candidates = &sides[0].touched(&sides[1], diff) | &sides[1].touched(&sides[0], diff);
     candidates.extend(first_overlays(sides).into_iter().map(|(_, base)| base));
     // No release has the empty name, and no name at all would select every release.
-    let mut selected = &touched(sides, diff)? | &Names::from([String::new()]);
+    let mut selected = &touched(sides, diff) | &Names::from([String::new()]);
     loop {
-        render_both(sides, &candidates, &selected).await?;
+        render_both(sides, &candidates, &selected).await;
         // Rendering shows patched and generated declarations.
-        let wanted = touched(sides, diff)?;
+        let wanted = touched(sides, diff);
         if unrendered(sides, &selected).is_disjoint(&wanted) {
             break;
         }
         selected.extend(wanted);
     }
-    let neighbours = neighbours(sides, diff, &selected)?;
+    let neighbours = neighbours(sides, diff, &selected);
     if !unrendered(sides, &selected).is_disjoint(&neighbours) {
-        render_both(sides, &candidates, &(&selected | &neighbours)).await?;
+        render_both(sides, &candidates, &(&selected | &neighbours)).await;
         // They are for different clusters.
         if sides.iter().flat_map(Side::releases).any(|(_, releases)| releases.has_clash()) {
-            render_both(sides, &candidates, &selected).await?;
+            render_both(sides, &candidates, &selected).await;
         }
     }
-    Ok(())
 }
 
-async fn render_both([before, after]: &mut [Side<'_>; 2], candidates: &Names, releases: &Names) -> Result<(), Problem> {
-    before.render(candidates, releases).await?;
+async fn render_both([before, after]: &mut [Side<'_>; 2], candidates: &Names, releases: &Names) {
+    before.render(candidates, releases).await;
     after.version.trust.admit_as(&before.version.trust);
-    after.render(candidates, releases).await
+    after.render(candidates, releases).await;
 }
 
 fn unrendered(sides: &[Side<'_>; 2], selected: &Names) -> Names {
@@ -58,21 +56,21 @@ fn listed(side: &Side<'_>) -> BTreeSet<(Option<String>, Listed)> {
 }
 
 /// The name of each written release, with the declaration and the cluster of each release that applies it.
-fn nested(side: &mut Side<'_>) -> Result<BTreeSet<(String, ObjectKey, String)>, Problem> {
+fn nested(side: &mut Side<'_>) -> BTreeSet<(String, ObjectKey, String)> {
     let (written, mut all): (Vec<Listed>, _) = (side.graph.releases.iter().cloned().collect(), BTreeSet::new());
     for above in written.iter().filter(|release| release.is_folder) {
         let files = side.graph.of_release(above).files;
         let within = written.iter().filter(|release| files.contains(&*release.file));
         all.extend(within.map(|release| (release.name.clone(), above.owner.key.clone(), above.owner.cluster.clone())));
     }
-    Ok(all)
+    all
 }
 
 /// The releases whose declarations or files differ, or that another release applies.
-fn touched(sides: &mut [Side<'_>; 2], diff: &Diff) -> Result<Names, Problem> {
+fn touched(sides: &mut [Side<'_>; 2], diff: &Diff) -> Names {
     let all = sides.each_ref().map(listed);
     let mut names: Names = all[0].symmetric_difference(&all[1]).map(|(_, release)| release.name.clone()).collect();
-    let (old, new) = (nested(&mut sides[0])?, nested(&mut sides[1])?);
+    let (old, new) = (nested(&mut sides[0]), nested(&mut sides[1]));
     names.extend(old.difference(&new).map(|(name, ..)| name.clone()));
     for (side, releases) in sides.iter_mut().zip(all) {
         for (_, release) in releases {
@@ -80,17 +78,17 @@ fn touched(sides: &mut [Side<'_>; 2], diff: &Diff) -> Result<Names, Problem> {
             names.extend((inputs.may_be_more || inputs.files.iter().any(|file| diff.changes(file))).then_some(release.name));
         }
     }
-    Ok(names)
+    names
 }
 
 /// The unchanged releases that show what the changed objects do: the clients of a changed Redis, or the Redis of a changed client, claim or policy.
-fn neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &Names) -> Result<Names, Problem> {
+fn neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &Names) -> Names {
     let mut names = Names::new();
     if unrendered(sides, selected).is_empty() {
-        return Ok(names);
+        return names;
     }
     let mut changed = changed_objects(sides, diff);
-    changed.extend(deleted_holders(sides)?);
+    changed.extend(deleted_holders(sides));
     for side in sides.iter_mut().filter(|_| !changed.is_empty()) {
         for (_, release) in listed(side) {
             let inputs = side.graph.of_release(&release);
@@ -116,7 +114,7 @@ fn neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &Names) -> Resul
             names.extend(changed.iter().any(is_neighbour).then(|| release.name.clone()));
         }
     }
-    Ok(names)
+    names
 }
 
 struct Changed {
@@ -127,7 +125,7 @@ struct Changed {
 }
 
 /// The claims and namespaces that their tool deletes, although they may be equal.
-fn deleted_holders(sides: &mut [Side<'_>; 2]) -> Result<Vec<Changed>, Problem> {
+fn deleted_holders(sides: &mut [Side<'_>; 2]) -> Vec<Changed> {
     let names: Vec<String> = sides[0].releases().filter(|(_, all)| !all.declared.is_empty()).map(|(name, _)| name.clone()).collect();
     let mut all = Vec::new();
     for name in &names {
@@ -140,7 +138,7 @@ fn deleted_holders(sides: &mut [Side<'_>; 2]) -> Result<Vec<Changed>, Problem> {
         let deleted = old.holders().filter(|object| old.removal(new, object, new.find(&object.key())).is_some());
         all.extend(deleted.map(|object| Changed { object: object.clone(), text: String::new(), is_beside_redis: false }));
     }
-    Ok(all)
+    all
 }
 
 /// Those of the deployments with releases. A folder that names no Redis is not rendered until a Redis needs it, so its files count too.

@@ -39,7 +39,7 @@ pub(super) async fn sets(
     changed: &[PathBuf],
     changes: &mut Changes,
 ) -> Result<Vec<Set>, Problem> {
-    let diff = Diff::of(changed, versions, &LoadOptions::new(ChartOptions::default(), asked.what.trust.clone()))?;
+    let diff = Diff::of(changed, versions, &LoadOptions::new(ChartOptions::default(), asked.what.trust.clone()));
     let left_out = versions.iter().flat_map(|version| &version.left_out).filter(|left_out| diff.changes(&left_out.path));
     changes.undecided.extend(left_out.map(ToString::to_string));
     let [before, after] = versions;
@@ -51,7 +51,7 @@ pub(super) async fn sets(
     }
     systems::check_documents(&sides, changes)?;
     let systems = systems::follow(&mut sides);
-    releases::render(&mut sides, &diff).await?;
+    releases::render(&mut sides, &diff).await;
     let mut of_systems = Vec::new();
     for names in &systems {
         let guarantees = systems::guarantees(&mut sides, names, &diff, changes).await?;
@@ -67,7 +67,7 @@ pub(super) async fn sets(
             changes.undecided.push(format!("the config file replaces the built-in guarantees of {name}; rename its system"));
         }
     }
-    let mut read = unread::read_files(&mut sides, &sets)?;
+    let mut read = unread::read_files(&mut sides, &sets);
     read.extend(of_systems.iter().flat_map(|set| &set.sources).cloned());
     charts::add_variants(&mut sides, &diff, &mut sets, &of_systems, &mut read).await?;
     let declares = sides[1].releases().any(|(_, releases)| !releases.declared.is_empty());
@@ -84,7 +84,7 @@ pub(super) async fn sets(
         }
     }
     repaired::treat_as_new(&mut sets, &sides, &diff, changes);
-    provides::compare(&mut sets, &mut sides, &diff)?;
+    provides::compare(&mut sets, &mut sides, &diff);
     for set in &sets {
         gaps::compare(&set.name, &set.gaps, &sides, changes);
         if set.rules.is_none() {
@@ -101,7 +101,7 @@ pub(super) async fn sets(
     changes.undecided.sort();
     changes.undecided.dedup();
     let sets = without_copies(sets);
-    changes.changed.extend(summary::of(&sides, &sets)?);
+    changes.changed.extend(summary::of(&sides, &sets));
     Ok(sets)
 }
 

@@ -163,7 +163,7 @@ impl<'a> Side<'a> {
     }
 
     /// Renders the named manifests and these candidates, with these of their releases.
-    pub(super) async fn render(&mut self, candidates: &BTreeSet<String>, releases: &BTreeSet<String>) -> Result<(), Problem> {
+    pub(super) async fn render(&mut self, candidates: &BTreeSet<String>, releases: &BTreeSet<String>) {
         self.version.selected = releases.iter().cloned().collect();
         let what = self.version.what(self.asked);
         let mut all = BTreeMap::new();
@@ -174,7 +174,6 @@ impl<'a> Side<'a> {
             all.insert(name.clone(), self.load(&what, name, None).await);
         }
         self.rendered = all;
-        Ok(())
     }
 
     /// Renders a system or a path, unless it is `loaded` already.

@@ -4,7 +4,6 @@ use super::{set::Set, side::Side, state::State};
 use crate::{
     base::redact::Redactor,
     manifest::{Difference, Index, ManifestSet, Object, compose::CONTAINER_LAYER, pointer},
-    scenario::problem::Problem,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +31,7 @@ const COMPOSE_FIELDS: [(&str, &str); 14] = [
 ];
 
 /// The lines that reports begin with.
-pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Result<Vec<String>, Problem> {
+pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Vec<String> {
     let (redactor, sets) =
         (Redactor::default(), sets.iter().filter(|set| set.rules.is_none() && set.has_other_content()).collect::<Vec<_>>());
     for side in sides.iter().filter(|_| !sets.is_empty()) {
@@ -53,7 +52,7 @@ pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Result<Vec<String>, Pro
         let own = if *first == name { own } else { vec![format!("the same as in {first}")] };
         own.iter().map(|line| format!("{name}: {line}").replace('\n', " ")).collect::<Vec<_>>()
     };
-    Ok(sets.iter().flat_map(of_set).collect())
+    sets.iter().flat_map(of_set).collect()
 }
 
 fn lines(set: &Set, redactor: &Redactor) -> Vec<String> {

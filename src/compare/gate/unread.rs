@@ -7,7 +7,6 @@ use crate::{
         inventory::{Kind, is_foreign},
         relative,
     },
-    scenario::problem::Problem,
     verdicts::change::Changes,
 };
 use std::{
@@ -17,13 +16,13 @@ use std::{
 };
 
 /// The inputs of these sets and of the releases that rendering has shown.
-pub(super) fn read_files(sides: &mut [Side<'_>; 2], sets: &[Set]) -> Result<BTreeSet<PathBuf>, Problem> {
+pub(super) fn read_files(sides: &mut [Side<'_>; 2], sets: &[Set]) -> BTreeSet<PathBuf> {
     let mut read: BTreeSet<PathBuf> = sets.iter().flat_map(|set| &set.sources).cloned().collect();
     for side in sides {
         let releases: Vec<_> = side.releases().flat_map(|(_, releases)| &releases.declared).cloned().collect();
         read.extend(releases.iter().flat_map(|release| side.inputs_of(release).files));
     }
-    Ok(read)
+    read
 }
 
 pub(super) fn report(sides: &[Side<'_>; 2], diff: &Diff, read: &BTreeSet<PathBuf>, changes: &mut Changes) {

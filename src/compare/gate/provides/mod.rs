@@ -13,15 +13,12 @@ use super::{
     side::Side,
     uses::Uses,
 };
-use crate::{
-    manifest::{ManifestSet, Object, ObjectKey, inventory::is_example},
-    scenario::problem::Problem,
-};
+use crate::manifest::{ManifestSet, Object, ObjectKey, inventory::is_example};
 use std::{collections::BTreeSet, path::Path};
 use view::{Pair, View};
 
 /// Gives each set what the change takes away from it.
-pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) -> Result<(), Problem> {
+pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) {
     let configs = sides.each_ref().map(|side| side.config.clone());
     let mut added = ManifestSet::default();
     for file in diff.edited.iter().filter(|file| !is_example(Path::new(""), file)) {
@@ -30,7 +27,7 @@ pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) 
     }
     for set in sets.iter_mut().filter(|set| set.rules.is_none()) {
         let [Some(old), Some(new)] = &set.states else { continue };
-        let (old, new) = (View::of(&mut sides[0], old)?, View::of(&mut sides[1], new)?);
+        let (old, new) = (View::of(&mut sides[0], old), View::of(&mut sides[1], new));
         let pair = Pair::of(old, new, Uses::of(set, &configs).caches, &added);
         let mut losses: Vec<Loss> = Vec::new();
         for loss in [data::losses(&pair), references::losses(&pair), ways::losses(&pair), effect::losses(&pair)].concat() {
@@ -40,5 +37,4 @@ pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) 
         }
         set.losses = losses;
     }
-    Ok(())
 }

@@ -8,7 +8,6 @@ use crate::{
         applications::Usage,
         roles::{Proxy, Redis},
     },
-    scenario::problem::Problem,
 };
 
 pub(super) struct View<'s> {
@@ -21,17 +20,10 @@ pub(super) struct View<'s> {
 }
 
 impl<'s> View<'s> {
-    pub(super) fn of(side: &mut Side<'_>, state: &'s State) -> Result<Self, Problem> {
+    pub(super) fn of(side: &mut Side<'_>, state: &'s State) -> Self {
         let index = Index::of(&state.rendered.set);
         let roles = Roles::of_index(&index);
-        Ok(Self {
-            state,
-            proxies: roles.proxies(&index),
-            roles,
-            index,
-            stock: Stock::of(side, &state.rendered),
-            config: side.config.clone(),
-        })
+        Self { state, proxies: roles.proxies(&index), roles, index, stock: Stock::of(side, &state.rendered), config: side.config.clone() }
     }
 
     pub(super) fn workload(&self, key: &ObjectKey) -> Option<Workload<'s>> {
