@@ -43,8 +43,8 @@ pub(crate) use render::{
     kustomization::{home_under, neighbourhood},
     options::LoadOptions,
     release::{
-        Change, ChartOptions, GivenSecrets, InForce, Listed, Owned, Owner, POLICIES, Proven, Releases, Removal, SECOND_DOCUMENT, Searches,
-        is_chart_reference,
+        Change, ChartOptions, GivenSecrets, InForce, Listed, Owned, Owner, Proven, Releases, Removal, SECOND_DOCUMENT, Searches,
+        is_chart_reference, is_policy,
     },
     sources::sources,
 };

@@ -215,7 +215,14 @@ fn irrefutable(rule: &Rule, facts: &Facts<'_>) -> Vec<Explanation> {
 
 /// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds those of its connections.
 fn conclude(facts: &Facts<'_>, drafts: Vec<Draft>, observation: Option<&Observation>) -> Vec<Finding> {
-    weigh(facts, drafts, of_connections(facts, observation))
+    let mut finished = of_connections(facts, observation);
+    finished.extend(causes::policy_blocks_replication::undecided(facts).map(Draft::finish));
+    weigh(facts, drafts, finished)
+}
+
+/// Whether it is about a connection of an application, or between the servers.
+pub(crate) fn is_about_connection(finding: &Finding) -> bool {
+    category(&finding.id) == Category::Client || finding.id == causes::policy_blocks_replication::RULE.id
 }
 
 fn weigh(facts: &Facts<'_>, mut drafts: Vec<Draft>, finished: Vec<Finding>) -> Vec<Finding> {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     base::root::Under as _,
-    manifest::{Listed, Object, ObjectKey, POLICIES, Roles, has_redis_below, is_built_in, mentions_redis},
+    manifest::{Listed, Object, ObjectKey, Roles, has_redis_below, is_built_in, is_policy, mentions_redis},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,7 +107,7 @@ fn neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &Names) -> Names
                 (true, false) => !texts.is_empty() || mentions_redis(&release.written),
                 (false, true) => {
                     let is_client = (mentions_redis(text) || text.contains("6379")) && (release.is_folder || text.contains(&release.name));
-                    is_client || POLICIES.contains(&object.kind()) || names_it(object) || may_be_in(object)
+                    is_client || is_policy(object) || names_it(object) || may_be_in(object)
                 }
                 _ => false,
             };
@@ -157,7 +157,9 @@ fn changed_objects([before, after]: &[Side<'_>; 2], diff: &Diff) -> Vec<Changed>
                 && [before, after].iter().any(|side| side.inputs[name].files.contains(&*object.place.file))
         };
         let written = diff.objects.iter().filter(is_skipped).filter(|_| needed.is_empty());
-        let objects = differing(&old.set.objects, &new.set.objects).chain(written).filter(|object| is_built_in(object.api_version()));
+        let objects = differing(&old.set.objects, &new.set.objects)
+            .chain(written)
+            .filter(|object| is_built_in(object.api_version()) || object.is_plugin_policy());
         all.extend(objects.map(|object| Changed {
             object: object.clone(),
             text: object.json.to_string(),

@@ -98,7 +98,11 @@ impl<'a> Pod<'a> {
 
     /// A network plugin's own policy that may select it. Such a policy can allow or deny any of its connections in this direction.
     pub(crate) fn plugin_policy<'s>(&self, set: &Index<'s>, direction: Direction) -> Option<&'s Object> {
-        set.plugin_policies.iter().copied().find(|policy| plugin_policy::may_select(policy, self, direction))
+        self.plugin_policies(set, direction).first().copied()
+    }
+
+    pub(crate) fn plugin_policies<'s>(&self, set: &Index<'s>, direction: Direction) -> Vec<&'s Object> {
+        set.plugin_policies.iter().copied().filter(|policy| plugin_policy::may_select(policy, self, direction)).collect()
     }
 
     /// Whether an egress rule of a network plugin's own policy has the port of DNS.
@@ -266,6 +270,16 @@ fn decide_by_standard_policies<'a>(set: &'a Index<'_>, direction: Direction, own
     decision
 }
 
+/// The network plugin's own policy, at either end, that may drop a connection between the pods of two workloads.
+pub(crate) fn left_to_plugin<'a>(set: &'a Index<'a>, client: &Workload<'a>, server: &Workload<'a>, port: u16) -> Option<&'a Object> {
+    for direction in Direction::BOTH {
+        if let Decision::LeftToPlugin(policy) = decide(set, direction, &Pod::of(set, client), &Pod::of(set, server), port) {
+            return Some(policy);
+        }
+    }
+    None
+}
+
 /// Why a network plugin's own policy leaves a connection undecided.
 pub(crate) fn not_evaluated(policy: &Object) -> String {
     format!("the effect of {} {} is unknown, because only its network plugin evaluates it", policy.kind(), policy.name())
@@ -372,10 +386,14 @@ mod tests {
     }
 
     #[rstest]
-    #[case("{port: '6379'}", "plugin")]
-    #[case("{port: '6379'}, {port: '53', protocol: UDP}", "unknown")]
-    fn a_plugins_egress_policy_must_allow_dns_too(#[case] ports: &str, #[case] expected: &str) {
-        let own = policy(CILIUM[0], CILIUM[1], CILIUM[2], &format!("spec: {{egress: [{{toPorts: [{{ports: [{ports}]}}]}}]}}"));
+    #[case(CILIUM, "{toPorts: [{ports: [{port: '6379'}]}]}", "plugin")]
+    #[case(CILIUM, "{toPorts: [{ports: [{port: '6379'}, {port: '53', protocol: UDP}]}]}", "unknown")]
+    #[case(CILIUM, "{toEndpoints: [{matchLabels: {app: redis}}]}", "plugin")]
+    #[case(CILIUM, "{toEndpoints: [{}, {matchLabels: {io.kubernetes.pod.namespace: kube-system}}]}", "unknown")]
+    #[case(CALICO, "{action: Allow, destination: {selector: app == 'redis'}}", "plugin")]
+    #[case(CALICO, "{action: Allow}", "unknown")]
+    fn a_plugins_egress_policy_must_allow_dns_too(#[case] kind: Kind, #[case] rule: &str, #[case] expected: &str) {
+        let own = policy(kind[0], kind[1], kind[2], &format!("spec: {{egress: [{rule}]}}"));
         assert_eq!(decision(&own, Direction::Egress), expected);
     }
 }

@@ -61,7 +61,7 @@ mod pod_not_created;
 mod pod_unschedulable;
 mod pod_without_controller;
 mod pods_overlap;
-mod policy_blocks_replication;
+pub(super) mod policy_blocks_replication;
 mod probe_cannot_log_in;
 mod probe_kills_on_full_volume;
 mod probe_kills_redis;

@@ -2,15 +2,15 @@
 
 use crate::{
     manifest::{
-        Object,
-        network_policy::{Decision, Direction, Pod, decide},
+        Object, Source,
+        network_policy::{Decision, Direction, Pod, decide, left_to_plugin},
         roles::Server,
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Facts, Rule, context::Context, draft::Draft, explanation::Explanation},
     survival::view::ProblemKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: Rule = Rule {
     id: "policy-blocks-replication",
     explanation: "A policy that selects the Redis pods drops all traffic that it does not admit, also that of replicas and Sentinels.",
     fix: "Admit the Redis pods themselves on the ports of Redis and Sentinel.",
@@ -39,6 +39,41 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let (policy, port) = sentinels.find_map(|server| Some((separating(facts, server)?, server.port)))?;
     let why = format!("the Sentinels could not reach each other: no NetworkPolicy admits their own pods at port {port}");
     Some(facts.warn(why).about(policy, "/spec/ingress"))
+}
+
+/// No run enforces the policy of a network plugin, so none shows that the servers reach each other under it.
+pub(in crate::rules) fn undecided(facts: &Facts<'_>) -> Option<Draft> {
+    if facts.set.plugin_policies.is_empty() {
+        return None;
+    }
+    let (policy, port) = links(facts).into_iter().find_map(|(from, to)| {
+        let port = to.entrance().0;
+        Some((left_to_plugin(facts.set, &facts.workload(from)?, &facts.workload(to)?, port)?, port))
+    })?;
+    let title = format!("{} {}", policy.kind(), policy.name());
+    let why = format!("the servers may not reach each other: the files do not show that {title} admits them at port {port}");
+    let source = Source::StandIn {
+        reason: "Only its network plugin enforces that policy.".into(),
+        remedy: "Check that the policy admits the replicas and Sentinels. If it does, let a rule name their pods by their labels.".into(),
+    };
+    Some(Draft::new(&RULE, facts.warn(why).at(policy.place_of("/spec")).predicted().fails(source)))
+}
+
+/// Which servers must connect to which.
+fn links<'f>(facts: &'f Facts<'_>) -> Vec<(&'f Server, &'f Server)> {
+    let own = &facts.redis.server;
+    let mut links: Vec<(&Server, &Server)> = Vec::new();
+    let follows_another = facts.redis.replicates && !facts.is_watched() && facts.roles.redis.len() > 1;
+    if facts.is_replicated() && !follows_another {
+        links.push((own, own));
+    }
+    let servers = facts.roles.redis.iter().map(|redis| &redis.server);
+    links.extend(servers.filter(|server| server.names_as_master(own)).map(|server| (server, own)));
+    for sentinel in facts.sentinels() {
+        links.extend([(&sentinel.server, own), (&sentinel.server, &sentinel.server)]);
+    }
+    links.retain(|(from, to)| from.id.workload != to.id.workload || to.replicas != Some(1));
+    links
 }
 
 /// The first policy that selects the pods of this server, if none admits them to each other.

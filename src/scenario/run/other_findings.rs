@@ -62,8 +62,7 @@ fn not_yet_reported(predictions: &[Finding], known: &[Finding], is_of_guarantee:
         as_severe.any(|other| other.has_cause_of(predicted) || is_alone && is_of_guarantee(other) && other.place == predicted.place)
     };
     // What the files leave open, the scenarios have tried. But none enforces the policy of a network plugin.
-    let was_tried =
-        |predicted: &Finding| predicted.severity == Severity::Untested && rules::category(&predicted.id) != rules::Category::Client;
+    let was_tried = |predicted: &Finding| predicted.severity == Severity::Untested && !rules::is_about_connection(predicted);
     predictions.iter().filter(|predicted| !was_tried(predicted) && !is_known(predicted)).cloned().collect()
 }
 

@@ -68,6 +68,27 @@ fn no_command_passes_a_client_that_a_cilium_policy_may_block() {
 }
 
 #[test]
+fn a_cilium_policy_that_admits_only_the_application_may_cut_replication() {
+    let replica = "apiVersion: v1\nkind: Pod\nmetadata: {name: replica}\n\
+        spec: {containers: [{name: redis, image: 'redis:7', args: [--replicaof, redis, '6379']}]}\n";
+    let repository = Repository::of(&[("k8s/shop.yaml", SHOP), ("k8s/replica.yaml", replica), ("k8s/allow.yaml", CILIUM)]);
+    repository.run("check .").passes();
+    repository.write(&[("k8s/allow.yaml", &CILIUM.replace("[{}]", "[{matchLabels: {app: web}}]"))]);
+    for command in ["check .", "verify . --event container-killed"] {
+        repository.run(command).is(4, &["policy-blocks-replication"]);
+    }
+}
+
+#[test]
+fn gate_does_not_pass_a_client_that_loses_the_label_of_a_cilium_policy() {
+    let repository = Repository::of(&[("k8s/shop.yaml", SHOP), ("k8s/allow.yaml", &CILIUM.replace("[{}]", "[{matchLabels: {app: web}}]"))]);
+    repository.commit();
+    repository.write(&[("k8s/shop.yaml", &SHOP.replace("app: web", "app: api"))]);
+    repository.commit();
+    repository.run("gate --base HEAD~1 --event container-killed").is(4, &["CiliumNetworkPolicy"]);
+}
+
+#[test]
 fn a_step_about_policies_is_not_tested_beside_a_cilium_policy() {
     let feature = "Feature: F\n@SHOP-1\nRule: R\nScenario: s\nGiven Redis runs\nThen only the workloads that use Redis reach it\n";
     let repository = Repository::of(&[

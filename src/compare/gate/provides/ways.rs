@@ -40,6 +40,7 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
             all.extend(if has(&open, way) { followed.redirected(way) } else { Some(followed.closed(way, stays)) });
         }
         all.extend(followed.narrowed());
+        all.extend(followed.changed_plugin_policy().or_else(|| followed.client_left_to_plugin()));
     }
     all
 }
@@ -216,6 +217,39 @@ impl Followed<'_> {
         losses
     }
 
+    /// No run enforces a network plugin's own policies, so none shows whom a change of them shuts out.
+    fn changed_plugin_policy(&self) -> Option<Loss> {
+        let before = plugin_policies(&self.pair.old, self.old);
+        let after = plugin_policies(&self.pair.new, self.new);
+        if after.is_empty() && admitted(&self.pair.new, self.new)?.contains(ANYONE) {
+            return None;
+        }
+        let policy = *after.iter().chain(&before).find(|policy| !has_rules_of(&before, policy) || !has_rules_of(&after, policy))?;
+        let text = format!("The policies that select Redis change, and {}.", not_evaluated(policy));
+        let place = has_rules_of(&after, policy).then(|| policy.place_of("/spec"));
+        Some(self.loss(WAY_CLOSED, Severity::Untested, place, text, "Check that the policies admit each client, replica and Sentinel."))
+    }
+
+    /// A client whose own labels or policies changed, so that the files no longer show that it is admitted.
+    fn client_left_to_plugin(&self) -> Option<Loss> {
+        let before = self.pair.old.state.applications.connections.iter().filter(|old| old.plugin_policy.is_some());
+        let known: BTreeSet<&String> = before.flat_map(|old| &old.clients).collect();
+        for connection in &self.pair.new.state.applications.connections {
+            let Some(policy) = connection.plugin_policy.as_ref() else { continue };
+            if let Some(client) = connection.clients.iter().find(|client| !known.contains(*client)) {
+                let text = format!("After the change, the files do not show that {} admits {client}.", policy.title);
+                return Some(self.loss(
+                    WAY_CLOSED,
+                    Severity::Untested,
+                    Some(policy.place.clone()),
+                    text,
+                    "Check that the policy admits it.",
+                ));
+            }
+        }
+        None
+    }
+
     /// Network policies that admit fewer clients. A run tries those of the repository.
     fn narrowed(&self) -> Option<Loss> {
         let (before, after) = (admitted(&self.pair.old, self.old)?, admitted(&self.pair.new, self.new)?);
@@ -245,6 +279,16 @@ impl Followed<'_> {
             self.loss(WAY_CLOSED, Severity::Warning, place, text, fix)
         })
     }
+}
+
+fn plugin_policies<'s>(view: &View<'s>, redis: &Redis) -> Vec<&'s Object> {
+    let Some(workload) = view.workload(&redis.server.id.workload) else { return Vec::new() };
+    let pod = Pod::of(&view.index, &workload);
+    Direction::BOTH.into_iter().flat_map(|direction| pod.plugin_policies(&view.index, direction)).collect()
+}
+
+fn has_rules_of(policies: &[&Object], policy: &Object) -> bool {
+    policies.iter().any(|other| other.json["spec"] == policy.json["spec"] && other.json["specs"] == policy.json["specs"])
 }
 
 const ANYONE: &str = "anyone";

@@ -3,7 +3,7 @@
 use super::{
     calico_selector::evaluate,
     labels::{Label, Match, NAMESPACE_NAME, Pod},
-    traffic::{Direction, Effect, Traffic},
+    traffic::{Direction, Effect, Traffic, may_hold_name_server},
 };
 use crate::manifest::object::json::{list, map, text};
 use serde_json::Value;
@@ -46,15 +46,16 @@ fn field_covers(field: &str, value: &Value, namespace: Option<&str>, traffic: &T
         "source" | "destination" => {
             let pod = if is_own { Some(traffic.own) } else { traffic.peer };
             let ports = list(value, "/ports").iter().map(|port| if field == "source" { Match::Maybe } else { is_port(port, traffic) });
-            ports.max().unwrap_or(Match::Yes).min(pod.map_or(Match::Maybe, |pod| is_end(value, namespace, pod)))
+            ports.max().unwrap_or(Match::Yes).min(is_end(value, namespace, pod))
         }
         _ => Match::Maybe,
     }
 }
 
 /// A `selector` without a `namespaceSelector` means the namespace of its policy.
-fn is_end(end: &Value, namespace: Option<&str>, pod: &Pod<'_>) -> Match {
+fn is_end(end: &Value, namespace: Option<&str>, pod: Option<&Pod<'_>>) -> Match {
     let is_local = !text(end, "/selector").is_empty() && text(end, "/namespaceSelector").is_empty();
+    let Some(pod) = pod else { return Match::from(!is_local || may_hold_name_server(namespace)).min(Match::Maybe) };
     if is_local && namespace.is_some_and(|namespace| namespace != pod.namespace) {
         return Match::No;
     }

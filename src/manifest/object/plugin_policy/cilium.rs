@@ -2,7 +2,7 @@
 
 use super::{
     labels::{Label, Match, NAMESPACE_NAME, Pod, selected},
-    traffic::{Direction, Effect, Traffic},
+    traffic::{Direction, Effect, Traffic, may_hold_name_server},
 };
 use crate::manifest::object::json::{list, map, text};
 use serde_json::Value;
@@ -59,7 +59,8 @@ fn field_covers(field: &str, entries: &[Value], namespace: Option<&str>, traffic
     match (field, traffic.peer) {
         _ if entries.is_empty() => Match::Maybe,
         ("toPorts", _) => Match::any(each.map(|ports| has_port(ports, traffic))),
-        ("icmps", _) => Match::No,
+        ("icmps", _) | ("toFQDNs", None) => Match::No,
+        ("toEndpoints", None) if !may_hold_name_server(namespace) && !entries.iter().any(names_namespaces) => Match::No,
         (_, Some(peer)) if peer.spec["hostNetwork"] == true => Match::Maybe,
         ("fromEndpoints" | "toEndpoints", Some(peer)) => Match::any(each.map(|selector| is_endpoint(selector, namespace, peer))),
         ("fromEntities" | "toEntities", Some(_)) => Match::any(each.map(|entity| is_entity(text(entity, "")))),
@@ -71,10 +72,13 @@ fn field_covers(field: &str, entries: &[Value], namespace: Option<&str>, traffic
 
 /// A selector that says nothing about namespaces means that of its policy.
 fn is_endpoint(selector: &Value, namespace: Option<&str>, peer: &Pod<'_>) -> Match {
-    let written = selector.to_string();
-    let names_namespaces = written.contains(NAMESPACE) || written.contains(OF_NAMESPACE);
-    let is_in_reach = names_namespaces || namespace.is_none_or(|namespace| namespace == peer.namespace);
+    let is_in_reach = names_namespaces(selector) || namespace.is_none_or(|namespace| namespace == peer.namespace);
     Match::from(is_in_reach).min(selected(selector, |key| label(peer, key)))
+}
+
+fn names_namespaces(selector: &Value) -> bool {
+    let written = selector.to_string();
+    written.contains(NAMESPACE) || written.contains(OF_NAMESPACE)
 }
 
 fn is_entity(entity: &str) -> Match {

@@ -19,11 +19,16 @@ impl Direction {
     }
 }
 
+/// Whether the name server may be among the pods of a policy's own namespace. `None` stands for the whole cluster.
+pub(super) fn may_hold_name_server(namespace: Option<&str>) -> bool {
+    namespace.is_none_or(|namespace| namespace == "kube-system")
+}
+
 pub(in crate::manifest::object) struct Traffic<'t> {
     pub(in crate::manifest::object) direction: Direction,
     /// The pod whose policies are asked.
     pub(in crate::manifest::object) own: &'t Pod<'t>,
-    /// `None` if it depends on the cluster, as the name server does.
+    /// `None` for the name server, whose labels depend on the cluster.
     pub(in crate::manifest::object) peer: Option<&'t Pod<'t>>,
     pub(in crate::manifest::object) protocol: &'static str,
     pub(in crate::manifest::object) port: u16,

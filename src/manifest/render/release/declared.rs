@@ -25,7 +25,11 @@ use std::{
 };
 
 /// Kinds that act on every Redis of their namespace or cluster.
-pub(crate) const POLICIES: [&str; 5] = ["NetworkPolicy", "LimitRange", "ResourceQuota", "PodDisruptionBudget", "StorageClass"];
+const POLICIES: [&str; 5] = ["NetworkPolicy", "LimitRange", "ResourceQuota", "PodDisruptionBudget", "StorageClass"];
+
+pub(crate) fn is_policy(object: &Object) -> bool {
+    POLICIES.contains(&object.kind()) || object.is_plugin_policy()
+}
 /// Fields of Flux that only say when it applies objects, and what it does if that fails.
 const SCHEDULING: [&str; 11] = [
     "interval",
@@ -245,7 +249,7 @@ impl Declared {
         }
         let is_named =
             |object: &Object| ["Secret", "ConfigMap", "PersistentVolumeClaim"].contains(&object.kind()) && text.contains(object.name());
-        let acting = set.iter().filter(|object| is_named(object) || self.suggests_redis && POLICIES.contains(&object.kind()));
+        let acting = set.iter().filter(|object| is_named(object) || self.suggests_redis && is_policy(object));
         acting.for_each(|object| hash.update(object.hash()));
         format!("{:x}", hash.chain_update(text).chain_update(&self.owner.cluster).finalize())
     }

@@ -41,7 +41,7 @@ use crate::{
     },
 };
 pub(in crate::manifest) use declared::{Declared, Installs, LeadsToRedis, declarations};
-pub(crate) use declared::{Listed, POLICIES};
+pub(crate) use declared::{Listed, is_policy};
 pub(in crate::manifest) use folder::{Folder, Tool};
 pub(crate) use given::GivenSecrets;
 pub(in crate::manifest) use helmfile::{files_in as helmfiles_in, is_helmfile};
