@@ -24,11 +24,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 /// A pod that is gone or frozen must not hold up the poll of the others for long.
 pub(super) const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
+/// How long a run waits for a healthcheck that nothing else waits for.
+const TO_BE_HEALTHY: Duration = Duration::from_secs(5);
 
 /// A Redis or Sentinel container of the manifests.
 pub(crate) struct Server {
@@ -37,6 +39,8 @@ pub(crate) struct Server {
     pub(crate) access: Access,
     /// Containers of its pod whose image is not available.
     pub(crate) left_out: Vec<String>,
+    /// It is a Compose service for whose health nothing waits.
+    pub(crate) serves_when_unhealthy: bool,
 }
 
 impl Server {
@@ -184,7 +188,9 @@ impl Deployment {
         };
         let is_shown = |ended: &Member| (&ended.uid, &ended.container, ended.restarts) == (&member.uid, &member.container, member.restarts);
         let is_stale = self.ended.borrow().iter().any(is_shown);
-        member.ready &= !is_stale;
+        let has_had_time = own.running_since().and_then(|since| since.elapsed().ok()).is_some_and(|time| time >= TO_BE_HEALTHY);
+        member.is_unhealthy = server.serves_when_unhealthy && !own.ready && has_had_time;
+        member.ready = (member.ready || member.is_unhealthy) && !is_stale;
         member.state = if self.outdated.contains(&member.uid) {
             State::Silent("it has not been replaced".into())
         } else if let Some(refused) = condition("PodScheduled").filter(|scheduled| scheduled.status == "False") {

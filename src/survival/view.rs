@@ -39,6 +39,9 @@ pub(crate) struct Member {
     pub(crate) ip: String,
     /// The pod is ready, or would be without its blocked sidecar.
     pub(crate) ready: bool,
+    /// It counts as ready although its healthcheck fails, because Docker still leads clients to it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unhealthy: bool,
     /// Another container of the pod that cannot start.
     pub(crate) blocked_sidecar: Option<String>,
     /// Whether an operator's Service for the master selects the pod; `None` if clients use no such Service.

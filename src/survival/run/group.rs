@@ -48,7 +48,14 @@ pub(super) fn servers(plan: &Plan) -> Vec<Rc<Server>> {
     let server = |(role, is_sentinel): (&roles::Server, bool)| {
         let left_out = plan.applied.without_program.iter().filter(|without| without.owner == role.id.workload);
         let access = Access::new(&plan.set, &plan.roles, role, is_sentinel, &plan.config, &plan.redactor);
-        Rc::new(Server { role: role.clone(), is_sentinel, access, left_out: left_out.map(|without| without.container.clone()).collect() })
+        let serves_when_unhealthy = plan.set.get(&role.id.workload).is_some_and(Object::serves_when_unhealthy);
+        Rc::new(Server {
+            role: role.clone(),
+            is_sentinel,
+            access,
+            serves_when_unhealthy,
+            left_out: left_out.map(|without| without.container.clone()).collect(),
+        })
     };
     let beside = sentinel_in_same_container(plan);
     let all = plan

@@ -23,6 +23,8 @@ const WITHOUT_EFFECT: &str = "annotations attach cgroup cpu_count cpu_percent cp
 
 /// The prefix of the annotations of ignored fields. Each has a digest of its value, so that `gate` sees a change.
 const IGNORED: &str = "ignored.redis-conformance.io/";
+/// The key for another service that changes the data or the persistence of Redis at each `up`. A run does not repeat that.
+const SETUP: &str = "setup-by-client";
 /// Redis has fewer threads and child processes than this.
 const ENOUGH_PROCESSES: i64 = 32;
 /// With fewer open files Redis may not start.
@@ -36,6 +38,12 @@ struct Ignored {
     topic: Topic,
     /// Whether this value needs a record.
     matters: fn(&Value) -> bool,
+}
+
+impl Ignored {
+    fn name(&self) -> String {
+        if self.key == SETUP { "another service's setup".to_owned() } else { format!("`{}`", field_of(self.key)) }
+    }
 }
 
 const fn always(key: &'static str, effect: Effect, topic: Topic) -> Ignored {
@@ -67,6 +75,7 @@ const RECORDED: &[Ignored] = &[
     always("mem_swappiness", Effect::Hinders, Topic::Capacity),
     always("memswap_limit", Effect::Hinders, Topic::Capacity),
     in_context("networks", Effect::Decides, Topic::Any),
+    in_context("networks-undeclared", Effect::Helps, Topic::Start),
     always("oom_kill_disable", Effect::Decides, Topic::Capacity),
     always("pid", Effect::Decides, Topic::Kernel),
     Ignored { matters: is_few_processes, ..always("pids_limit", Effect::Decides, Topic::Any) },
@@ -79,6 +88,7 @@ const RECORDED: &[Ignored] = &[
     in_context("read_only", Effect::Helps, Topic::Any),
     Ignored { matters: |name| name != "runc", ..always("runtime", Effect::Helps, Topic::Any) },
     Ignored { matters: has_own_profile, ..always("security_opt", Effect::Helps, Topic::Any) },
+    in_context(SETUP, Effect::Decides, Topic::Any),
     always("shm_size", Effect::Helps, Topic::Capacity),
     Ignored { matters: is_other_signal, ..always("stop_signal", Effect::Decides, Topic::LastSave) },
     always("storage_opt", Effect::Helps, Topic::Capacity),
@@ -153,6 +163,16 @@ fn only_sets_owners(service: &Value) -> bool {
     is_simple && programs.all(|program| ["chown", "chmod", "chgrp", "mkdir", "echo", "set", "true"].contains(&program))
 }
 
+/// Whether a service that starts with the project flushes the Redis of this name, or sets its persistence.
+fn changes_what_is_kept(service: &Value, redis: &str) -> bool {
+    let line = command_line(service).join(" ").to_lowercase();
+    let words: Vec<&str> = line.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).collect();
+    let is_client = words.iter().any(|word| word.ends_with("-cli")) && words.contains(&redis.to_lowercase().as_str());
+    let flushes = words.iter().any(|word| ["flushall", "flushdb"].contains(word));
+    let configures = words.windows(3).any(|three| matches!(three, ["config", "set", "appendonly" | "appendfsync" | "save" | "dir"]));
+    service["profiles"].is_null() && is_client && (flushes || configures)
+}
+
 fn shares_a_volume(one: &Value, other: &Value) -> bool {
     let is_mounted = |source: &str| !source.is_empty() && list(one, "/volumes").iter().any(|mount| mount["source"] == source);
     list(other, "/volumes").iter().any(|mount| mount["read_only"] != true && is_mounted(text(mount, "/source")))
@@ -183,6 +203,14 @@ impl Project {
         if service["privileged"] == true && command_line(service).first().is_some_and(|program| program.ends_with("sh")) {
             self.ignore(object, "privileged-script", &Value::Null);
         }
+        if let Some((other, setup)) = map(services, "").iter().find(|(other, setup)| *other != name && changes_what_is_kept(setup, name)) {
+            self.ignore(object, SETUP, &command_line(setup).into());
+            object.places.insert(format!("{IGNORED}{SETUP}"), self.place(other, "", ""));
+        }
+        // Compose refuses this, unless it is given another file that declares the network.
+        if network_keys(service).any(|key| !["default", ""].contains(&key) && self.model["networks"].get(key).is_none()) {
+            self.ignore(object, "networks-undeclared", &Value::Null);
+        }
         let is_apart = |master: &Value| network_keys(master).all(|key| network_keys(service).all(|own| own != key));
         if masters.iter().filter_map(|host| services.get(host)).any(is_apart) {
             self.ignore(object, "networks", &service["networks"]);
@@ -208,7 +236,7 @@ impl Object {
     pub(crate) fn ignored_fields(&self) -> Vec<Assumption> {
         let mut records = Vec::new();
         for (row, place) in self.ignored_rows() {
-            let field = format!("`{}`", field_of(row.key));
+            let field = row.name();
             let remedy = if matches!(row.effect, Effect::Decides | Effect::Hinders) { "; test a copy that does without it" } else { "" };
             let text = format!("{field} of {} ({place}) is ignored here{remedy}", self.service_name());
             records.push(Assumption::new(Kind::Ignored, row.effect, field, text).about(row.topic));
@@ -218,7 +246,7 @@ impl Object {
 
     /// The same as remarks of its manifest set.
     pub(super) fn remarks_on_ignored_fields(&self) -> Vec<(Place, String)> {
-        let text = |row: &Ignored| format!("`{}` of {} is ignored", field_of(row.key), self.service_name());
+        let text = |row: &Ignored| format!("{} of {} is ignored", row.name(), self.service_name());
         let mut remarks: Vec<_> = self.ignored_rows().map(|(row, place)| (place.clone(), text(row))).collect();
         remarks.dedup();
         remarks

@@ -292,6 +292,9 @@ impl Project {
             let name = object.service_name().to_owned();
             self.check(&name, &self.model["services"][&name])?;
             self.note_unset(object, &name);
+            if self.is_for_swarm(&object.place.file) {
+                object.places.insert(network::IN_SWARM.to_owned(), object.place.clone());
+            }
             self.restrict(object, &name, roles.redis.iter().find(|redis| redis.server.id == server.id));
             self.record_ignored(object, &name, &Vec::from_iter(server.configured_masters().map(String::as_str)));
             if let Some(build) = self.redis_build(&self.model["services"][&name]) {

@@ -19,6 +19,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 const SHARED_LOOPBACK: &str = "/network_mode";
 /// The same for a service that another one waits for with `condition: service_healthy`.
 const AWAITED: &str = "/depends_on";
+/// Swarm replaces a container that is unhealthy.
+pub(super) const IN_SWARM: &str = "/in-swarm";
 const ON_HOST: &str = "/on-host";
 /// Container names with a higher number are not looked for.
 const MOST_CONTAINERS: u64 = 1000;
@@ -159,6 +161,11 @@ impl Object {
     /// Whether other containers or the host reach a Compose service at `127.0.0.1`.
     pub(crate) fn shares_loopback(&self) -> bool {
         self.places.contains_key(SHARED_LOOPBACK)
+    }
+
+    /// Whether it is a Compose service that its clients reach while its healthcheck fails.
+    pub(crate) fn serves_when_unhealthy(&self) -> bool {
+        self.is_of_compose() && !self.is_awaited() && !self.places.contains_key(IN_SWARM)
     }
 
     /// Whether another service starts only when this one is healthy.

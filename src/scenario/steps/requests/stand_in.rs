@@ -1,6 +1,9 @@
 //! Records the answers that a stand-in cannot give for its image: those that depend on its version, its modules or the kernel.
 
-use super::answer::{Answer, Kind as Request};
+use super::{
+    answer::{Answer, Kind as Request},
+    typed::NIL,
+};
 use crate::{
     base::assumption::{Assumption, Effect, Kind, Topic},
     manifest::ImageRef,
@@ -45,7 +48,8 @@ impl StandIn {
                 .then(|| self.record(Effect::Decides, &format!("lacks {name}, which the image may have")));
         }
         if let Some(setting) = answer.origin.kind.setting().filter(|setting| self.image.may_add_setting(setting)) {
-            return (answer.text.is_empty() || answer.status.is_error()).then(|| self.record(Effect::Decides, &format!("lacks {setting}")));
+            return (["", NIL].contains(&answer.text.as_str()) || answer.status.is_error())
+                .then(|| self.record(Effect::Decides, &format!("lacks {setting}")));
         }
         let command = command?;
         if self.image.lacks_command(&command.name()) {
