@@ -72,6 +72,10 @@ pub(crate) enum Topic {
     /// The parameters of the kernel, and the limits of a process.
     Kernel,
     Applications,
+    /// The present step checks an answer that depends on the version of Redis.
+    Version,
+    /// A command of the present step has failed, perhaps for lack of a file.
+    MissingFile,
 }
 
 impl Assumption {

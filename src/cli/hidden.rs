@@ -13,8 +13,9 @@ use std::process::ExitCode;
 pub(super) fn played() -> Option<ExitCode> {
     agent::is_called()
         .then(agent::main)
+        // In a container, `valkey-cli` is that of the image and not the one that a runbook is refused.
+        .or_else(image::multicall)
         .or_else(|| kubectl::is_called().then(kubectl::main))
         .or_else(|| example_server::played(BUILT_INS.servers()))
-        .or_else(image::multicall)
         .or_else(|| node::dispatch(super::within))
 }

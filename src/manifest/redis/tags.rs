@@ -90,6 +90,7 @@ const LAST_COMMON_RDB: u32 = 11;
 /// From this major version on, the entry point of the official Redis image loads every module in [`MODULE_FOLDER`].
 const MODULES_SINCE: u32 = 8;
 const MODULE_FOLDER: &str = "/usr/local/lib/redis/modules";
+const MODULE_COMMANDS: [&str; 8] = ["BF.", "CF.", "CMS.", "FT.", "JSON.", "TDIGEST.", "TOPK.", "TS."];
 /// Each with the prefixes of its settings.
 const MODULES: &[(&str, &[&str])] =
     &[("redisbloom.so", &["bf-", "cf-"]), ("redisearch.so", &["search-"]), ("redistimeseries.so", &["ts-"]), ("rejson.so", &[])];
@@ -174,9 +175,9 @@ impl ImageRef {
         let newest = self.versions()[1];
         let last_in_table = if self.family() == Some(Family::Valkey) { (7, 2) } else { (8, 2) };
         match first_version_with(name) {
-            _ if name.contains('.') => self.has_modules(),
+            _ if name.contains('.') => self.has_modules() && MODULE_COMMANDS.iter().any(|prefix| name.starts_with(prefix)),
             Some(since) => since > (7, 0) && since <= newest,
-            None => !is_known && newest > last_in_table,
+            None => !is_known && newest > last_in_table && name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '-'),
         }
     }
 

@@ -41,7 +41,9 @@ pub(crate) fn scrapes_more_than(set: &ManifestSet, exporter: &Exporter) -> bool 
 
 /// Whether a PodMonitor or a ServiceMonitor selects something of the manifests that is not the exporter.
 pub(crate) fn selects_more_than(set: &ManifestSet, exporter: &Exporter) -> bool {
-    let mut services = set.of_kind("Service").filter(|service| exporter.services.iter().all(|port| port.key != service.key()));
+    let own = set.get(&exporter.id.workload).and_then(Workload::of);
+    let is_own = |service: &Object| own.as_ref().is_some_and(|own| selector::selects(&service.json["spec"]["selector"], own.labels()));
+    let mut services = set.of_kind("Service").filter(|service| !is_own(service));
     let mut workloads = set.workloads().filter(|workload| workload.object.key() != exporter.id.workload);
     let of_pods = || set.of_kind("PodMonitor").filter_map(|monitor| monitor.at("/spec/selector"));
     services.any(|service| set.of_kind("ServiceMonitor").any(|monitor| selects(monitor, service)))

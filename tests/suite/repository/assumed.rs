@@ -47,6 +47,27 @@ fn a_stand_in_answers_only_for_what_it_shares_with_its_image(
     verify(&compose(image, ""), &format!("Given Redis runs\nWhen \"{command}\" is sent to Redis\nThen {check}"), "").is(exit, &[words]);
 }
 
+#[rstest]
+#[case::a_stop_signal("stop_signal: SIGQUIT", "When Redis is killed")]
+#[case::a_version("", "When \"INFO\" is sent to Redis\nThen the field \"redis_version\" of the answer is at least 7\nWhen Redis is killed")]
+#[case::a_lost_file(
+    "command: [--save, '']",
+    "When the document's commands are run\n\"\"\"\ndocker compose exec redis touch /tmp/a; docker compose restart\n\"\"\""
+)]
+fn a_record_about_something_else_excuses_no_loss(#[case] fields: &str, #[case] steps: &str) {
+    let steps = format!("Given Redis runs\nAnd clients have written keys\n{steps}\nThen no acknowledged writes are lost");
+    verify(&compose("redis:7.0", fields), &steps, "").is(1, &["OWN-1 is violated"]);
+}
+
+#[rstest]
+#[case("rm -f /data/dump.rdb", "`depends_on` may change that")]
+#[case("sh -c 'chown -R 999 /data 2>/dev/null'", "(snapshots on a volume)")]
+fn a_service_that_runs_first_counts_by_its_commands(#[case] command: &str, #[case] words: &str) {
+    let tidy = format!("  tidy: {{image: busybox, command: \"{command}\", volumes: ['data:/data']}}\n");
+    let project = compose("redis:7.0", "depends_on: [tidy]") + &tidy;
+    on_one_line(Repository::of(&[("compose.yaml", &project)]).run("check")).is(0, &[words]);
+}
+
 #[test]
 fn a_variant_names_each_change() {
     let manifests = compose("redis:7.0", "command: --min-replicas-to-write 1");

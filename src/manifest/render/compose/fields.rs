@@ -2,14 +2,19 @@
 
 use super::{Project, annotate, canonical::scalar, command::Command, network::network_keys, service::user_id};
 use crate::{
-    base::assumption::{Assumption, Effect, Kind, Topic},
+    base::{
+        assumption::{Assumption, Effect, Kind, Topic},
+        products::is_redis_with,
+    },
     manifest::{
         Object, Place,
         object::json::{list, map, text},
+        redis::roles::{self, Server},
     },
 };
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use std::path::Path;
 
 /// Where one of these cannot be enforced, Redis has an obstacle or a record.
 const ENFORCED: &str = "build cap_add cap_drop command configs container_name depends_on deploy entrypoint env_file environment expose extends \
@@ -62,7 +67,7 @@ const RECORDED: &[Ignored] = &[
     always("cpus", Effect::Helps, Topic::Capacity),
     always("cpuset", Effect::Helps, Topic::Capacity),
     in_context("depends_on-files", Effect::Decides, Topic::Any),
-    in_context("depends_on-owner", Effect::Hinders, Topic::Start),
+    in_context("depends_on-start", Effect::Hinders, Topic::Start),
     in_context("depends_on-success", Effect::Helps, Topic::Start),
     always("deploy.resources.limits.cpus", Effect::Helps, Topic::Capacity),
     Ignored { matters: is_few_processes, ..always("deploy.resources.limits.pids", Effect::Decides, Topic::Any) },
@@ -152,35 +157,66 @@ fn command_line(service: &Value) -> Vec<String> {
     fields.filter_map(Command::of).flat_map(|command| command.words).collect()
 }
 
+fn commands(service: &Value) -> Vec<roles::Command> {
+    roles::commands_of(&Vec::from_iter(command_line(service).into_iter().map(Value::from)))
+}
+
 /// Whether all that a service runs leaves the content of files alone.
 fn only_sets_owners(service: &Value) -> bool {
-    let script = match &command_line(service)[..] {
-        [shell, _, script] if shell.ends_with("sh") => script.clone(),
-        words => words.join(" "),
-    };
-    let mut programs = script.split([';', '&', '|', '\n']).filter_map(|command| command.split_whitespace().next());
-    let is_simple = !script.is_empty() && !script.contains(['>', '`', '(']);
-    is_simple && programs.all(|program| ["chown", "chmod", "chgrp", "mkdir", "echo", "set", "true"].contains(&program))
+    let all = commands(service);
+    !all.is_empty() && all.iter().all(|command| command.is_followed || keeps_content(command))
+}
+
+fn keeps_content(command: &roles::Command) -> bool {
+    match command.program() {
+        _ if command.output.as_ref().is_some_and(|file| !file.starts_with("/dev/")) => false,
+        "find" => command.has_argument("chown") || command.has_argument("chmod"),
+        program => ["chown", "chmod", "chgrp", "mkdir", "ls", "set", "true", "exit"].contains(&program),
+    }
 }
 
 /// Whether a service that starts with the project flushes the Redis of this name, or sets its persistence.
 fn changes_what_is_kept(service: &Value, redis: &str) -> bool {
-    let line = command_line(service).join(" ").to_lowercase();
-    let words: Vec<&str> = line.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).collect();
-    let is_client = words.iter().any(|word| word.ends_with("-cli")) && words.contains(&redis.to_lowercase().as_str());
-    let flushes = words.iter().any(|word| ["flushall", "flushdb"].contains(word));
-    let configures = words.windows(3).any(|three| matches!(three, ["config", "set", "appendonly" | "appendfsync" | "save" | "dir"]));
-    service["profiles"].is_null() && is_client && (flushes || configures)
+    const CHANGES: [&str; 5] = ["flushall", "flushdb", "config set appendonly", "config set appendfsync", "config set save"];
+    let is_change = |command: &roles::Command| command.is_given(redis) && CHANGES.iter().any(|words| command.is_given(words));
+    let may_call = ["entrypoint", "command"].iter().any(|field| service[*field].to_string().contains("-cli"));
+    may_call && service["profiles"].is_null() && commands(service).iter().any(|command| command.is_redis_cli() && is_change(command))
 }
 
-fn shares_a_volume(one: &Value, other: &Value) -> bool {
-    let is_mounted = |source: &str| !source.is_empty() && list(one, "/volumes").iter().any(|mount| mount["source"] == source);
-    list(other, "/volumes").iter().any(|mount| mount["read_only"] != true && is_mounted(text(mount, "/source")))
+/// The folders of a service to which the other one can write.
+fn shared_folders<'s>(service: &'s Value, other: &Value) -> Vec<&'s str> {
+    let can_write = |source: &str| list(other, "/volumes").iter().any(|mount| mount["read_only"] != true && mount["source"] == source);
+    let mounts = list(service, "/volumes").iter().filter(|mount| can_write(text(mount, "/source")));
+    mounts.map(|mount| text(mount, "/target")).collect()
+}
+
+/// Whether a folder holds the data or the settings of a server.
+fn holds_state(folder: &str, server: &Server) -> bool {
+    let config = &server.config;
+    let files = config.files.iter().chain(config.missing.iter().map(|(file, _)| file)).map(String::as_str);
+    let data = config.value("dir").filter(|dir| dir.starts_with('/')).unwrap_or("/data");
+    files.chain([data]).any(|path| Path::new(path).starts_with(folder))
+}
+
+/// The key of the record for a service that a server depends on.
+fn of_dependency(service: &Value, server: &Server, other: &Value, needs: &Value) -> Option<&'static str> {
+    let must_complete = needs["condition"] == "service_completed_successfully";
+    let shared = shared_folders(service, other);
+    if shared.is_empty() {
+        return must_complete.then_some("depends_on-success");
+    }
+    let is_server = |command: &roles::Command| ["-server", "-sentinel"].iter().any(|end| is_redis_with(command.program(), end));
+    let own = commands(other);
+    if !must_complete && (own.is_empty() || own.iter().any(is_server)) {
+        return None;
+    }
+    let may_write_state = shared.iter().any(|folder| holds_state(folder, server)) && !only_sets_owners(other);
+    Some(if may_write_state { "depends_on-files" } else { "depends_on-start" })
 }
 
 impl Project {
-    /// Records what the run ignores of a Redis or Sentinel. `masters` are the hosts that it follows or watches.
-    pub(super) fn record_ignored(&self, object: &mut Object, name: &str, masters: &[&str]) {
+    /// Records what the run ignores of a Redis or Sentinel.
+    pub(super) fn record_ignored(&self, object: &mut Object, name: &str, server: &Server) {
         let services = &self.model["services"];
         let service = &services[name];
         for row in RECORDED {
@@ -192,13 +228,9 @@ impl Project {
         }
         for (other, needs) in map(service, "/depends_on") {
             let other = &services[other];
-            let key = match (needs["condition"] == "service_completed_successfully", shares_a_volume(service, other)) {
-                (false, _) => continue,
-                (true, false) => "depends_on-success",
-                (true, true) if only_sets_owners(other) => "depends_on-owner",
-                (true, true) => "depends_on-files",
-            };
-            self.ignore(object, key, &command_line(other).into());
+            if let Some(key) = of_dependency(service, server, other, needs) {
+                self.ignore(object, key, &command_line(other).into());
+            }
         }
         if service["privileged"] == true && command_line(service).first().is_some_and(|program| program.ends_with("sh")) {
             self.ignore(object, "privileged-script", &Value::Null);
@@ -212,7 +244,7 @@ impl Project {
             self.ignore(object, "networks-undeclared", &Value::Null);
         }
         let is_apart = |master: &Value| network_keys(master).all(|key| network_keys(service).all(|own| own != key));
-        if masters.iter().filter_map(|host| services.get(host)).any(is_apart) {
+        if server.configured_masters().filter_map(|host| services.get(host)).any(is_apart) {
             self.ignore(object, "networks", &service["networks"]);
         }
     }

@@ -185,9 +185,11 @@ impl Project {
     fn check(&self, name: &str, service: &Value) -> Result<(), ManifestError> {
         let is_whole = self.unread.is_empty() && !self.unset_in(name).any(|(_, usage)| ["volumes", "depends_on"].contains(&&*usage.field));
         let is_needed = |(other, needs): &(&String, &Value)| self.model["services"].get(other).is_none() && needs["required"] != false;
-        let (place, words) = if let Some(place) = self.written.files.iter().find_map(|file| file.repeated_key.clone()) {
-            (place, "this key is defined twice, which Docker Compose refuses: merge the two, or remove one".to_owned())
-        } else if let Some((other, _)) = map(service, "/depends_on").iter().find(is_needed).filter(|_| is_whole) {
+        if let Some(place) = self.written.files.iter().find_map(|file| file.repeated_key.clone()) {
+            let words = "this key is defined twice, which Docker Compose refuses: merge the two, or remove one".to_owned();
+            return Err(ManifestError::NotYaml { place, words });
+        }
+        let (place, words) = if let Some((other, _)) = map(service, "/depends_on").iter().find(is_needed).filter(|_| is_whole) {
             (
                 self.place(name, "depends_on", other),
                 format!("{name} depends on {other}, and there is no such service: add it or correct the name"),
@@ -296,7 +298,7 @@ impl Project {
                 object.places.insert(network::IN_SWARM.to_owned(), object.place.clone());
             }
             self.restrict(object, &name, roles.redis.iter().find(|redis| redis.server.id == server.id));
-            self.record_ignored(object, &name, &Vec::from_iter(server.configured_masters().map(String::as_str)));
+            self.record_ignored(object, &name, server);
             if let Some(build) = self.redis_build(&self.model["services"][&name]) {
                 annotate(object, BUILD, build.digest(&self.trust));
             }

@@ -11,6 +11,7 @@ mod rollout;
 mod workload;
 
 use crate::{
+    base::assumption::Topic,
     manifest::{ObjectKey, Place},
     plan::spec::{Property, declare},
     scenario::steps::{
@@ -74,6 +75,9 @@ impl World {
         self.age_writes(&run).await?;
         Box::pin(self.write_past_the_backup(&run)).await?;
         run.prepare_fault(like).await?;
+        if like.is_some_and(|event| event.spec().graceful) {
+            self.stage.assumed.touch(Topic::Stop);
+        }
         self.engine.is_after_event = false;
         let result = inject(&run).await;
         self.record_faults(&run);
@@ -123,6 +127,9 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
     // The built-in documents expect that the pod stays away. A team's scenario may be about the operator that replaces it.
     if kind == FaultKind::Stop && world.stage.case.is_built_in() && world.stage.redis_object()?.made_for().is_some() {
         return Err(Failure::skipped("an operator would replace the stopped pod; test its failover with `verify PATH --event failover`"));
+    }
+    if kind == FaultKind::Stop {
+        world.stage.assumed.touch(Topic::Stop);
     }
     // A Compose service that is stopped keeps its container.
     let like = if kind == FaultKind::Stop && world.stage.redis()?.of_compose { FaultKind::Kill } else { kind };

@@ -1,6 +1,7 @@
 //! Steps about a rollout of Redis.
 
 use crate::{
+    base::assumption::Topic,
     plan::spec::declare,
     rules::logs,
     scenario::steps::{Failure, Step, World, survival::inject_event},
@@ -13,6 +14,7 @@ declare!(redis_is_rolled_out: InjectsFault);
 #[when("Redis is rolled out")]
 async fn redis_is_rolled_out(world: &mut World) -> Step {
     world.steady_run().await?;
+    world.stage.assumed.touch(Topic::Stop);
     let injected = inject_event(world, Event::Rollout).await;
     let stuck = world.run().await?.observation.borrow().stuck_rollout.clone();
     if let Some(reason) = stuck {

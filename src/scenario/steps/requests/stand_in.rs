@@ -36,7 +36,9 @@ impl StandIn {
 
     fn record(&self, effect: Effect, difference: &str) -> Assumption {
         let remedy = "run with access to the registry, or name a program under `images:` in the config file";
-        Assumption::new(Kind::StandIn, effect, &self.written, format!("the stand-in for {} {difference}; {remedy}", self.written))
+        let text = format!("the stand-in for {} {difference}; {remedy}", self.written);
+        let topic = if effect == Effect::Hinders { Topic::Version } else { Topic::Any };
+        Assumption::new(Kind::StandIn, effect, &self.written, text).about(topic)
     }
 
     fn of_answer(&self, answer: &Answer) -> Option<Assumption> {
@@ -84,10 +86,17 @@ pub(super) fn record(world: &mut World, answers: &[Answer]) {
     if OF_KERNEL.iter().any(|word| asked.contains(word)) {
         world.stage.assumed.touch(Topic::Kernel);
     }
+    if answers.iter().any(|answer| matches!(answer.origin.kind, Request::Script(_)) && answer.status.is_error()) {
+        world.stage.assumed.touch(Topic::MissingFile);
+    }
     let Some(stand_in) = StandIn::of(&world.stage) else { return };
-    world.stage.assumed.extend(answers.iter().filter_map(|answer| stand_in.of_answer(answer)));
+    let mut records: Vec<Assumption> = answers.iter().filter_map(|answer| stand_in.of_answer(answer)).collect();
     let is_report = |answer: &&Answer| answer.origin.kind.is("INFO HELLO") || matches!(answer.origin.kind, Request::Script(_));
     if OF_VERSION.iter().any(|word| asked.contains(word)) && answers.iter().any(is_report) {
-        world.stage.assumed.add(stand_in.of_version());
+        records.push(stand_in.of_version());
     }
+    if !records.is_empty() {
+        world.stage.assumed.touch(Topic::Version);
+    }
+    world.stage.assumed.extend(records);
 }

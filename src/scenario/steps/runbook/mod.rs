@@ -170,7 +170,6 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     output.calls.iter().for_each(|call| world.stage.also_applied(&call.applied));
     if output.calls.iter().any(|call| !call.lifecycle.stopped.is_empty()) {
         world.stage.assumed.touch(Topic::Stop);
-        world.stage.assumed.touch(Topic::LastSave);
     }
     if let Some(run) = &world.engine.run {
         output.calls.iter().for_each(|call| record_stops(run, call));
@@ -191,6 +190,9 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     }
     let failed = Failure::violated(format!("{what} fails at {line} ({}): {}", output.ended, output.stderr.trim())).standing_at([line]);
     let Some(run) = world.engine.run.clone() else { return Err(failed) };
+    if output.calls.last().is_some_and(|call| !call.stderr.contains(run.plan.redis.data.dir.as_str())) {
+        world.stage.assumed.touch(Topic::MissingFile);
+    }
     run.poll().await?;
     Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
 }

@@ -3,7 +3,6 @@
 use crate::{
     base::assumption::{Assumption, Claim, Effect, Kind, Topic, hold},
     manifest::{Container, Object, Workload, json::text, roles::Volume},
-    plan::spec::Property,
     rules::push_new,
     scenario::steps::{Circumstance, Failure, Step, needs_applications, stage::Stage},
     survival::run::peers,
@@ -29,6 +28,11 @@ impl Assumed {
 
     pub(crate) fn touch(&mut self, topic: Topic) {
         push_new(&mut self.topics, topic);
+    }
+
+    /// Forgets the topics that last for one step.
+    pub(crate) fn begin_step(&mut self) {
+        self.topics.retain(|topic| !matches!(topic, Topic::Version | Topic::MissingFile));
     }
 
     pub(crate) fn last(&self, kind: Kind) -> Option<&Assumption> {
@@ -83,11 +87,11 @@ fn topics_of_steps(stage: &Stage) -> Vec<Topic> {
     let case = &stage.case;
     let steps = &case.scenario.steps;
     let mut topics = stage.assumed.topics.clone();
-    match case.tagged_event() {
-        Some(event) if !event.spec().graceful => {}
-        Some(_) if stage.redis().is_ok_and(|redis| redis.role.server.config.is_on("appendonly", false)) => topics.push(Topic::Stop),
-        None if !steps.iter().any(|step| Property::InjectsFault.is_of(step)) => {}
-        Some(_) | None => topics.extend([Topic::Stop, Topic::LastSave]),
+    if case.injected().any(|event| event.spec().graceful) {
+        topics.push(Topic::Stop);
+    }
+    if topics.contains(&Topic::Stop) && !stage.redis().is_ok_and(|redis| redis.role.server.config.is_on("appendonly", false)) {
+        topics.push(Topic::LastSave);
     }
     if case.injected().any(|event| event.traits().fills.is_some()) {
         topics.push(Topic::Capacity);

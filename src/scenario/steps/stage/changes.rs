@@ -9,12 +9,13 @@ use serde_json::Value;
 /// The name of the volume and the folder that the variant `tls` adds.
 const OF_TLS: &str = "redis-conformance-tls";
 /// Fields by a part of their pointer, each with its name in a report. The first that fits counts.
-const FIELDS: [(&str, &str); 8] = [
+const FIELDS: [(&str, &str); 9] = [
     ("/spec/replicas", "replica count"),
     ("/storageClassName", "storage class"),
     ("/spec/strategy", "strategy"),
     ("/securityContext", "security context"),
     ("/env", "environment"),
+    ("/emptyDir", "emptyDir"),
     ("/volume", "volume"),
     ("Probe/", "probe"),
     ("/lifecycle", "hook"),

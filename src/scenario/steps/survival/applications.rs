@@ -1,7 +1,7 @@
 //! Steps about the applications of a Redis: their connections, and what they use it for.
 
 use crate::{
-    manifest::{Index, ManifestSet, Object, json::every_text, roles::Server},
+    manifest::{Index, ManifestSet, Object, json::every_text, mentions_redis, roles::Server},
     rules,
     rules::Facts,
     scenario::steps::{Failure, Step, World, survival::recovered_run, words},
@@ -55,7 +55,7 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
     }
 }
 
-/// The custom resources, such as a Rollout, whose pods name a Service of this Redis or take variables from other objects.
+/// The custom resources, such as a Rollout, whose pods name a Service of this Redis or mention Redis in its namespace.
 fn clients_of_other_controllers(set: &ManifestSet, redis: &Server) -> Vec<String> {
     set.objects.iter().filter(|object| object.is_custom_workload() && may_use(object, redis)).map(Object::subject).collect()
 }
@@ -64,6 +64,6 @@ fn may_use(workload: &Object, redis: &Server) -> bool {
     let pod = &workload.json["spec"]["template"]["spec"];
     let mut texts = Vec::new();
     every_text(pod, &mut texts);
-    let has_references = ["envFrom", "KeyRef"].iter().any(|field| pod.to_string().contains(field));
-    has_references || texts.iter().flat_map(|text| text.split(['/', ':', '@', ',', '=', ' '])).any(|host| redis.is_behind(host))
+    let is_likely = workload.namespace() == redis.id.workload.namespace && mentions_redis(&pod.to_string());
+    is_likely || texts.iter().flat_map(|text| text.split(['/', ':', '@', ',', '=', ' '])).any(|host| redis.is_behind(host))
 }

@@ -73,6 +73,7 @@ impl World {
     /// Goes on to the step that has this index in the feature's scenario.
     pub(crate) fn go_to(&mut self, index: usize) {
         self.step = index + self.inserted;
+        self.stage.assumed.begin_step();
     }
 
     /// The index of the present step in the feature's scenario.

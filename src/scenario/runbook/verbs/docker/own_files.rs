@@ -5,7 +5,7 @@ use super::{
     containers::Container,
 };
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
+    base::assumption::{Assumption, Effect, Kind, Topic},
     targets::TargetError,
 };
 
@@ -32,5 +32,6 @@ pub(super) async fn lost_at_stop(call: &Call, container: &Container) -> Result<V
         None => format!("the files of {}", container.name),
     };
     let text = format!("here a restart keeps only the volumes, and Docker would also keep {files}; use a volume");
-    Ok([Effect::Narrows, Effect::Hinders].map(|effect| Assumption::new(Kind::LostFiles, effect, &files, &text)).into())
+    let record = |effect| Assumption::new(Kind::LostFiles, effect, &files, &text);
+    Ok(vec![record(Effect::Narrows), record(Effect::Hinders).about(Topic::MissingFile)])
 }
