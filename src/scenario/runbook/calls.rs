@@ -99,10 +99,10 @@ impl Reader<'_> {
         let folder = self.folder.clone();
         let mut calls = self.script(&text);
         self.folder = folder;
-        // A script with subcommands may serve other purposes too.
-        let has_subcommands = text.lines().any(|line| line.trim_start().starts_with("case "));
+        // A script with subcommands or functions may serve other purposes too.
+        let has_branches = text.lines().map(str::trim_start).any(opens_branch);
         for message in std::mem::take(&mut calls.unsupported) {
-            if has_subcommands {
+            if has_branches {
                 calls.unknown.push(format!("whether {name} comes to this call: {message}"));
             } else {
                 calls.unsupported.push(format!("in {name}: {message}"));
@@ -117,6 +117,11 @@ fn is_prefix(word: &str) -> bool {
     PREFIXES.split(' ').any(|prefix| prefix == word)
         || word.contains('=')
         || word.starts_with(|first: char| first == '-' || first.is_numeric())
+}
+
+fn opens_branch(line: &str) -> bool {
+    let tests_argument = line.starts_with("if ") && (line.contains("$1") || line.contains("${1"));
+    tests_argument || line.contains("()") || ["case ", "function "].iter().any(|keyword| line.starts_with(keyword))
 }
 
 fn shell_script(path: &Path) -> Option<String> {

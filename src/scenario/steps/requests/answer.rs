@@ -284,9 +284,12 @@ impl Origin {
     /// The answer of a command for a shell.
     pub(super) fn output(&self, code: i32, output: &str, standard_error: &str) -> Answer {
         let script = if let Kind::Script(script) = &self.kind { script.as_str() } else { "" };
-        let answer = self.printed(code, output, &shell::without_reports(standard_error));
+        // With `2>&1`, the warning about `-a` stands before the reply.
+        let first_line = output.split_once('\n').filter(|_| self.kind.command().is_some());
+        let (warning, output) = first_line.filter(|(line, _)| line.starts_with("Warning: Using a password")).unwrap_or(("", output));
+        let answer = self.printed(code, output, &(shell::without_reports(standard_error) + warning));
         let gap = gap_in_output(script, output).filter(|_| answer.status.is_success()).map(Into::into);
-        Answer { hidden_error: shell::hidden_error(script, output, standard_error), gap, ..answer }
+        Answer { hidden_error: shell::hidden_error(script, code, output, standard_error), gap, ..answer }
     }
 
     fn printed(&self, code: i32, output: &str, standard_error: &str) -> Answer {
@@ -312,8 +315,7 @@ impl Origin {
 
 /// Why the output of a script is not the whole answer, and the remedy.
 fn gap_in_output(script: &str, output: &str) -> Option<&'static str> {
-    let last = script.rsplit([';', '&']).next().and_then(Command::of_script);
-    match last {
+    match Command::last_of_script(script) {
         _ if output.contains(LEFT_OUT) => Some("the middle of this long output was not kept; narrow it, for example with grep"),
         Some(command) if command.scope() == Some(Scope::LastWrite) => {
             Some("each redis-cli has a new connection, so it waits for no write; send both commands with: is sent to Redis")

@@ -7,10 +7,7 @@ use super::{
     truth::Truth,
     typed::{Shape, Typed},
 };
-use crate::{
-    manifest::compose::is_service_field,
-    scenario::steps::words::{Comparison, Meaning, Nothing, Unit, Units, Value},
-};
+use crate::scenario::steps::words::{Comparison, Meaning, Nothing, Unit, Value};
 use serde_json::Value as Json;
 use std::{cmp::Ordering, collections::BTreeSet};
 
@@ -52,7 +49,7 @@ fn in_both_units(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Truth
 /// Whether a number without a known meaning is one that often stands for "never" or "unlimited".
 fn may_mean_no_limit(seen: &Seen, kind: &Kind) -> bool {
     let text = seen.value.text.as_str();
-    let words = if let Kind::Script(script) = kind { script.as_str() } else { "" };
+    let words = if let Kind::Script(script) = kind { script.trim_start_matches("timeout ") } else { "" };
     let mut names = words.split(|letter: char| !letter.is_alphanumeric() && !"_-".contains(letter));
     let is_suspect = ["-1", "-2"].contains(&text) || seen.is_whole && names.any(|name| Meaning::of_setting(name).special(text).is_some());
     is_suspect && seen.meaning.special(text).is_none()
@@ -212,8 +209,7 @@ fn is_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
     let text = value.text.as_str();
     let is_report = kind.command().is_some_and(|command| command.is_report()) && kind.setting().is_none();
     match (&value.shape, seen.meaning.nothing) {
-        // Compose declares a volume, a network or a variable by its name alone.
-        (Shape::Nothing, _) => (seen.units == Units::Compose && !is_service_field(&seen.name)).into(),
+        (Shape::Nothing, _) => Truth::No,
         (Shape::Text, _) if is_report && text.lines().all(|line| line.is_empty() || line.starts_with("# ")) => Truth::No,
         _ if is_hollow(seen, kind) => Truth::unknown("it is there, but holds nothing; compare its value, or a field of it"),
         // These have one item for each key, field or member that was asked for.

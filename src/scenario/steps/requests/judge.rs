@@ -7,7 +7,7 @@ use super::{
     part::{Seen, select},
     saw,
     truth::Truth,
-    typed::Typed,
+    typed::{Shape, Typed},
 };
 use crate::{
     base::redact::Redactor,
@@ -214,7 +214,9 @@ fn has_value(comparison: &Comparison, is_denied: bool, part: &Part, answer: &Ans
     };
     // What was found in a part of the answer is in the whole of it.
     let is_found = truth == Truth::Yes && matches!(comparison, Comparison::Contains(_) | Comparison::Present);
-    let has_field = matches!(part, Part::Field(_)) && seen.is_some();
+    // In a list or in lines, a name means each entry.
+    let is_map = matches!(answer.value.shape, Shape::Map(_));
+    let has_field = matches!(part, Part::Field(name) if is_map || name.starts_with('/')) && seen.is_some();
     let has_no_value = answer.status.is_silence() || matches!(answer.status, Status::Error(_) | Status::PrintedError(_));
     let truth = match &answer.gap {
         _ if !is_of_content || has_field => truth,

@@ -169,6 +169,9 @@ fn in_document(answer: &Answer, document: &Object, name: &str, comparison: &Comp
     let is_pointer = name.is_empty() || name.starts_with('/');
     let pointer = if is_pointer { name.to_owned() } else { pointer::join("", name) };
     let dead_end = match field::at_pointer(&answer.value, &pointer, false) {
+        Ok(found) if *comparison == Comparison::Present && matches!(found.value.shape, Shape::Nothing) => {
+            return Err(presence_of_null(&pointer, answer.origin.kind.units()));
+        }
         Ok(found) => return Ok(vec![of_found(answer, found)]),
         Err(_) if !is_pointer => return Err(Truth::unknown("write the whole JSON pointer, such as /spec/replicas")),
         Err(dead_end) => dead_end,
@@ -198,6 +201,15 @@ fn in_document(answer: &Answer, document: &Object, name: &str, comparison: &Comp
         }
         is_in_schema => dead_end.presence(is_in_schema.is_some()),
     })
+}
+
+/// Compose declares a volume, a network or a variable by its name alone.
+fn presence_of_null(pointer: &str, units: Units) -> Truth {
+    match (units, pointer.rsplit('/').nth(1)) {
+        (Units::Compose, Some("volumes" | "networks")) => Truth::Yes,
+        (Units::Compose, Some("environment")) => Truth::unknown("Compose takes its value from the shell; check the running service"),
+        _ => Truth::No,
+    }
 }
 
 fn named(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {

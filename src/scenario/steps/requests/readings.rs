@@ -114,7 +114,8 @@ async fn file(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
 /// Whether the first part of the path that is missing has a neighbour with nearly its name.
 fn doubt_about_file(path: &Path) -> Option<String> {
     let first_missing = path.ancestors().take_while(|part| !part.exists()).last()?;
-    let entries = first_missing.parent()?.read_dir().ok()?.flatten();
+    let is_folder = first_missing != path;
+    let entries = first_missing.parent()?.read_dir().ok()?.flatten().filter(|entry| entry.path().is_dir() == is_folder);
     let names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     spelling::doubt(first_missing.file_name()?.to_str()?, names.iter().map(String::as_str))
 }

@@ -14,6 +14,8 @@ const LAUNCHERS: [&str; 4] = ["env", "kubectl", "timeout", "xargs"];
 /// What a program says on standard error if it could not do its work.
 const COMPLAINTS: [&str; 6] =
     ["No such file or directory", ": not found", "command not found", "Permission denied", "Could not connect", "curl: ("];
+/// A search for one of these is a search for an error.
+const WORDS_OF_ERRORS: [&str; 8] = ["allowed", "authentication", "connect", "denied", "permission", "permissions", "refused", "unknown"];
 
 pub(super) fn is_error_of_redis(line: &str) -> bool {
     line.split_once(' ').is_some_and(|(first, _)| ERROR_CODES.split(' ').any(|code| code == first))
@@ -59,9 +61,9 @@ pub(super) fn without_reports(standard_error: &str) -> String {
 }
 
 /// Why the output and the exit code do not answer the question, with the remedy.
-pub(super) fn hidden_error(script: &str, output: &str, standard_error: &str) -> Option<String> {
+pub(super) fn hidden_error(script: &str, code: i32, output: &str, standard_error: &str) -> Option<String> {
     let mut reports = standard_error.lines().filter_map(|line| Some(line.split_once(MARK)?.1));
-    if let Some(problem) = reports.find_map(|report| problem_of(report, script, output)) {
+    if let Some(problem) = reports.find_map(|report| problem_of(report, script, code, output)) {
         return Some(format!("{problem}; correct the command, or write: \"…\" is sent to Redis"));
     }
     // For `ls`, a missing file is an answer.
@@ -71,12 +73,17 @@ pub(super) fn hidden_error(script: &str, output: &str, standard_error: &str) -> 
     is_empty.then(|| format!("a part of the command failed with `{complaint}`; correct it, or add 2>/dev/null if that is meant"))
 }
 
-fn problem_of(report: &str, script: &str, output: &str) -> Option<String> {
+fn problem_of(report: &str, script: &str, code: i32, output: &str) -> Option<String> {
     if report.is_empty() {
         let is_miscounted = script.contains("wc -l") && output.trim() == "1";
         return is_miscounted.then(|| "redis-cli prints an empty reply as one line, which wc has counted".into());
     }
-    if report.parse::<u8>().is_ok() {
+    if let Ok(own_code) = report.parse::<i32>() {
+        let is_passed_on = own_code == code && !script.contains('|');
+        let is_stopped = script.contains("timeout ") && [124, 143].contains(&own_code);
+        if is_passed_on || is_stopped {
+            return None;
+        }
         let is_hidden = has_pipe(script) && !script.contains("$?") && !looks_for(script, "could connect connection refused");
         return is_hidden.then(|| format!("redis-cli ended with exit code {report}, which the command hides"));
     }
@@ -84,11 +91,15 @@ fn problem_of(report: &str, script: &str, output: &str) -> Option<String> {
     is_hidden.then(|| format!("redis-cli printed `{report}`, which the command hides"))
 }
 
-/// Whether the script searches for `OK`, or for a word of the error. What the error quotes of the command does not count.
+/// Whether the script searches for `OK`, or for this error.
 fn looks_for(script: &str, error: &str) -> bool {
-    let own_words = error.split(['\'', '`']).next().unwrap_or(error);
     let patterns = script.split("grep ").skip(1).filter_map(|rest| rest.split(" | ").next());
-    patterns.flat_map(words).any(|word| word == "OK" || word.len() > 2 && words(own_words).any(|own| own.eq_ignore_ascii_case(word)))
+    patterns.flat_map(words).any(|word| word == "OK" || names_error(word, error))
+}
+
+fn names_error(word: &str, error: &str) -> bool {
+    let is_of_errors = ERROR_CODES.split(' ').chain(WORDS_OF_ERRORS).any(|known| known.eq_ignore_ascii_case(word));
+    is_of_errors && error.to_lowercase().contains(&word.to_lowercase())
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

@@ -95,16 +95,31 @@ impl fmt::Display for Command {
     }
 }
 
+/// The script without its redirections of standard error, and with one word for each `$(…)`.
+fn simplified(script: &str) -> String {
+    let mut script = script.replace("2>/dev/null", "").replace("2> /dev/null", "").replace("2>&1", "");
+    while let Some(start) = script.rfind("$(") {
+        let Some(length) = script[start..].find(')') else { break };
+        script.replace_range(start..=start + length, "…");
+    }
+    script
+}
+
 impl Command {
     /// The command of a script that is one call of `redis-cli`.
     pub(in crate::scenario::steps) fn of_script(script: &str) -> Option<Self> {
         if ["--no-raw", "--csv", "--json", "--scan"].iter().any(|flag| script.contains(flag)) {
             return None;
         }
-        let script = script.replace("2>/dev/null", "").replace("2> /dev/null", "");
+        let script = simplified(script);
         let words = shlex::split(&script).filter(|_| !script.contains(['|', ';', '&', '>', '(']))?;
         let words = words.into_iter().skip_while(|word| !Self::has_cli(word)).skip_while(|word| !Self::is_name(word));
         Some(Self(words.map(String::into_bytes).collect())).filter(|command| !command.0.is_empty())
+    }
+
+    /// The same for the last command of a script.
+    pub(in crate::scenario::steps) fn last_of_script(script: &str) -> Option<Self> {
+        Self::of_script(simplified(script).rsplit([';', '&']).next()?)
     }
 
     /// Whether the script names `redis-cli` or the like.
