@@ -97,6 +97,12 @@ impl Trust {
         self.with(|own| *own = Confinement { top: own.top.clone(), is_base: false, ..of_base });
     }
 
+    /// A copy that admits what is recorded so far, and no more.
+    pub(crate) fn frozen(&self) -> Self {
+        let confinement = self.with(|own| Arc::new(Mutex::new(Confinement { is_base: false, ..own.clone() })));
+        Self { confinement, root: self.root.clone() }
+    }
+
     pub(crate) fn is_inside(&self, path: &Path) -> bool {
         self.with(|confinement| confinement.top.clone()).is_none_or(|top| resolved(path, &self.root).starts_with(top))
     }

@@ -179,7 +179,12 @@ impl Deployment {
             ip: status.pod_ip.clone().unwrap_or_default(),
             ready: condition("Ready").is_some_and(|ready| ready.status == "True")
                 || !unready.is_empty() && unready.iter().copied().all(is_blocked),
-            blocked_sidecar: unready.iter().copied().find(|name| is_blocked(name)).map(Into::into),
+            blocked_sidecar: unready
+                .iter()
+                .copied()
+                .filter(|name| is_blocked(name))
+                .min_by_key(|name| server.left_out.iter().any(|other| other == name))
+                .map(Into::into),
             terminating: metadata.deletion_timestamp.is_some(),
             restarts: earlier.chain([own]).map(|container| container.restarts).sum(),
             last_exit: own.last_exit.map(|exit| (exit.reason.to_owned(), exit.code)),

@@ -42,7 +42,7 @@ pub(crate) struct Member {
     /// It counts as ready although its healthcheck fails, because Docker still leads clients to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unhealthy: bool,
-    /// Another container of the pod that cannot start.
+    /// Another container of the pod that cannot start. One that crashes comes before one without an image.
     pub(crate) blocked_sidecar: Option<String>,
     /// Whether an operator's Service for the master selects the pod; `None` if clients use no such Service.
     #[serde(skip_serializing_if = "Option::is_none")]

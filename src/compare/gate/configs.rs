@@ -1,9 +1,14 @@
 //! Chooses the config file of a comparison, makes that of the base usable, and names the others.
 
-use super::{diff::reads, request::Request, set::Set, version::Version};
+use super::{
+    diff::{objects_in, reads},
+    request::Request,
+    set::Set,
+    version::Version,
+};
 use crate::{
     config_file::{Acceptance, Config, FILE},
-    manifest::{embedded, inventory::is_example, is_manifest_name, relative},
+    manifest::{Concern, embedded, inventory::is_example, is_manifest_name, relative},
     scenario::problem::Problem,
     verdicts::change::Changes,
 };
@@ -22,7 +27,7 @@ pub(super) struct Unused {
     is_whole: bool,
 }
 
-/// Without a config file at the top, takes that of the subfolder which holds the change.
+/// Without a config file at the top, takes one that is about the whole change. That of the base comes first.
 pub(super) fn choose(
     asked: &mut Request<'_>,
     versions: &[Version; 2],
@@ -30,12 +35,12 @@ pub(super) fn choose(
     changed: &[PathBuf],
     changes: &mut Changes,
 ) -> Unused {
-    let all = tracked.iter().chain(changed).filter(|file| file.ends_with(FILE) && !is_example(Path::new(""), file));
+    let all = tracked.iter().chain(changed).filter(|file| file.ends_with(FILE));
     let mut files: BTreeSet<PathBuf> = all.cloned().collect();
     let is_whole = asked.config.is_none() && asked.what.names_given().is_empty();
     if is_whole && !files.contains(Path::new(FILE)) {
-        let fitting = files.iter().filter(|file| versions[1].top.join(file).is_file() && holds(&file.with_file_name(""), changed));
-        asked.config = fitting.max_by_key(|file| file.iter().count()).cloned();
+        let fitting = files.iter().filter(|file| versions[1].top.join(file).is_file() && is_about(versions, file, changed));
+        asked.config = fitting.max_by_key(|file| (versions[0].top.join(file).is_file(), file.iter().count())).cloned();
         changes.remarks.extend(asked.config.iter().map(|file| format!("the config file is {}", file.display())));
     }
     let used = versions[1].in_repository(asked.config_file());
@@ -43,9 +48,17 @@ pub(super) fn choose(
     Unused { files, is_whole }
 }
 
-/// Whether the change is in this folder. Its `uses` and `accept` are not meant for manifests elsewhere.
-fn holds(folder: &Path, changed: &[PathBuf]) -> bool {
-    changed.iter().any(|file| file.starts_with(folder)) && changed.iter().all(|file| file.starts_with(folder) || !is_manifest_name(file))
+/// Whether the change is in the folder or the systems of a config file. Its `uses` and `accept` are not meant for other manifests.
+fn is_about(versions: &[Version; 2], config: &Path, changed: &[PathBuf]) -> bool {
+    let mut paths = files_of_systems(&versions[1], config);
+    paths.extend((!is_example(Path::new(""), config)).then(|| config.with_file_name("")));
+    let (inside, outside): (Vec<&PathBuf>, Vec<&PathBuf>) =
+        changed.iter().partition(|file| paths.iter().any(|path| file.starts_with(path)));
+    !inside.is_empty() && !outside.iter().any(|file| versions.iter().any(|version| is_manifest(version, file)))
+}
+
+fn is_manifest(version: &Version, file: &Path) -> bool {
+    is_manifest_name(file) && (!objects_in(version, file).is_empty() || !Concern::of(&version.top, file).parts.is_empty())
 }
 
 impl Unused {
@@ -67,18 +80,27 @@ impl Unused {
     }
 }
 
-/// The config file and the paths of its systems; nothing if it has none, or cannot be read in this version.
+/// The config file and the paths of its systems; nothing if it has only examples, or cannot be read in this version.
 fn files_of_systems(version: &Version, file: &Path) -> Vec<PathBuf> {
     let Ok(Config { systems, .. }) = Config::read(&version.top.join(file)) else { return Vec::new() };
     let paths = systems.own.keys().flat_map(|name| systems.files(name)).filter_map(|path| version.in_repository(path));
-    paths.chain((!systems.own.is_empty()).then(|| file.to_owned())).collect()
+    let mut manifests = systems.own.values().filter_map(|system| version.in_repository(&system.manifests));
+    if manifests.all(|path| is_example(Path::new(""), &path) && is_example(Path::new(""), file)) {
+        return Vec::new();
+    }
+    paths.chain([file.to_owned()]).collect()
 }
 
 /// The config of both versions. If only that of the base has an error, its copy keeps the keys that work.
 ///
 /// # Errors
 /// The config file of the change cannot be used.
-pub(super) fn read(asked: &Request<'_>, [base, change]: &[Version; 2], changes: &mut Changes) -> Result<[Config; 2], Problem> {
+pub(super) fn read(
+    asked: &Request<'_>,
+    [base, change]: &[Version; 2],
+    unused: &Unused,
+    changes: &mut Changes,
+) -> Result<[Config; 2], Problem> {
     let new = asked.config(change.root())?;
     let problem = match asked.config(base.root()) {
         Ok(old) => return Ok([old, new]),
@@ -87,7 +109,17 @@ pub(super) fn read(asked: &Request<'_>, [base, change]: &[Version; 2], changes: 
     let Some(file) = base.in_repository(asked.config_file()).map(|file| base.top.join(file)) else { return Err(problem) };
     if !file.exists() {
         write(&file, &json!({}))?;
-        return Ok([asked.config(base.root())?, new]);
+        let mut old = asked.config(base.root())?;
+        // A new or moved config file must not get around the guarantees and the key `start` of another.
+        for other in unused.files.iter().filter(|other| !files_of_systems(base, other).is_empty()) {
+            if !change.top.join(other).exists() {
+                changes.undecided.push(format!("{} is gone, and its guarantees were not compared", other.display()));
+            }
+            if Config::read(&base.top.join(other)).is_ok_and(|config| !config.systems.start.is_empty()) {
+                old.systems.start = new.systems.own.keys().map(|system| (system.clone(), Vec::new())).collect();
+            }
+        }
+        return Ok([old, new]);
     }
     let text = fs::read_to_string(&file).context("the config file of the base cannot be read")?;
     let mut usable = Map::new();

@@ -11,12 +11,17 @@ use crate::{
     manifest::inventory::Candidate,
     scenario::{problem::Problem, selection::Selection},
 };
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+};
 
 /// A system, or one of its variants.
 struct Form<'f> {
     names: &'f Names,
-    variant: Option<&'f String>,
+    /// Its name in each version.
+    variant: Option<[&'f String; 2]>,
 }
 
 /// One set for each form that a version declares.
@@ -24,25 +29,52 @@ struct Form<'f> {
 /// # Errors
 /// The change makes one unreadable.
 pub(super) async fn of_system(sides: &[Side<'_>; 2], names: &Names, sources: &BTreeSet<PathBuf>) -> Result<Vec<Set>, Problem> {
-    let declared = sides.iter().zip(names).filter_map(|(side, name)| side.config.systems.variants.get(name.as_ref()?));
-    let variants: BTreeSet<Option<&String>> = declared.flatten().map(|(variant, _)| Some(variant)).chain([None]).collect();
     let mut sets = Vec::new();
-    for variant in variants {
+    for variant in [None].into_iter().chain(variants(sides, names).into_iter().map(Some)) {
         let set = Form { names, variant }.set(sides).await?;
         sets.extend(set.map(|set| Set { sources: sources.clone(), ..set }));
     }
     Ok(sets)
 }
 
+/// The names of each variant. If one goes with its files and one is added, that is a rename.
+fn variants<'s>(sides: &'s [Side<'_>; 2], names: &Names) -> Vec<[&'s String; 2]> {
+    let old = variant_names(&sides[0], names);
+    let new = variant_names(&sides[1], names);
+    let gone: Vec<&String> = old.difference(&new).copied().collect();
+    let added: Vec<&String> = new.difference(&old).copied().collect();
+    if let (&[was], &[now]) = (gone.as_slice(), added.as_slice()) {
+        let form = Form { names, variant: Some([was, now]) };
+        if form.borrowed(&sides[1], &sides[0]).is_none() {
+            return old.intersection(&new).map(|name| [*name; 2]).chain([[was, now]]).collect();
+        }
+    }
+    old.union(&new).map(|name| [*name; 2]).collect()
+}
+
+fn variant_names<'s>(side: &'s Side<'_>, names: &Names) -> BTreeSet<&'s String> {
+    let declared = names[side.version.side].as_ref().and_then(|name| side.config.systems.variants.get(name));
+    declared.into_iter().flat_map(BTreeMap::keys).collect()
+}
+
+/// The values files that a form uses without any other values, from the top of the repository. Its events test them as they are.
+pub(super) fn sole_values(side: &Side<'_>, systems: &[Names]) -> Vec<PathBuf> {
+    let what = side.version.what(side.asked);
+    let names = systems.iter().flat_map(|names| &names[side.version.side]);
+    let forms = names.flat_map(|name| what.with_variants(name, &side.config));
+    let alone = forms.filter(|form| form.values.len() == 1 && form.charts.set.is_empty());
+    alone.filter_map(|form| side.version.in_repository(&form.values[0])).collect()
+}
+
 impl Form<'_> {
     /// A version that does not declare the form renders it as the other does: a declaration neither adds nor removes a Redis.
     async fn set(&self, sides: &[Side<'_>; 2]) -> Result<Option<Set>, Problem> {
-        let name = self.variant.iter().fold(label(self.names), |system, variant| format!("{system}/{variant}"));
+        let name = self.variant.iter().fold(label(self.names), |system, [_, variant]| format!("{system}/{variant}"));
         let mut set = Set { name, ..Set::default() };
         for (index, side) in sides.iter().enumerate() {
             let own = self.selection(side, side);
             let is_declared = own.is_some();
-            let Some(what) = own.or_else(|| self.selection(side, &sides[1 - index]).filter(|what| has_files(side, what))) else { continue };
+            let Some(what) = own.or_else(|| self.borrowed(side, &sides[1 - index])) else { continue };
             match self.state(side, &what).await {
                 Ok(state) => set.put(index, state.map(|state| state.into_form(&set.name, what.of_a_path()))),
                 Err(problem) if index == 0 => set.gaps[0].push(Gap::of_unreadable(side, &set.name, &problem, true)),
@@ -55,13 +87,21 @@ impl Form<'_> {
         Ok((!is_dropped).then_some(set))
     }
 
+    /// The form of the `other` version, if this one has its files. Values of the change must not widen what the base reaches.
+    fn borrowed(&self, side: &Side<'_>, other: &Side<'_>) -> Option<Selection> {
+        let what = self.selection(side, other).filter(|what| has_files(side, what))?;
+        Some(Selection { trust: what.trust.frozen(), ..what })
+    }
+
     /// How `side` reads the form that `declaring` has in its config file.
     fn selection(&self, side: &Side<'_>, declaring: &Side<'_>) -> Option<Selection> {
         let name = self.names[declaring.version.side].as_ref()?;
         let what = side.version.what(side.asked);
         match self.variant {
             None => Some(what.of_system(name, &declaring.config)),
-            Some(wanted) => what.variants(name, &declaring.config).find(|(variant, _)| *variant == wanted).map(|(_, what)| what),
+            Some(wanted) => {
+                what.variants(name, &declaring.config).find(|(variant, _)| *variant == wanted[declaring.version.side]).map(|(_, what)| what)
+            }
         }
     }
 
@@ -77,7 +117,7 @@ impl Form<'_> {
     async fn rendered_with_system(&self, side: &Side<'_>) -> Option<Rendered> {
         let system = side.rendered.get(self.names[side.version.side].as_ref()?)?.as_ref().ok()?;
         let Some(variant) = self.variant else { return Some(system.clone()) };
-        let subject = Arc::clone(system.subject.parts.variants.get(variant)?);
+        let subject = Arc::clone(system.subject.parts.variants.get(variant[side.version.side])?);
         Some(Rendered { set: subject.manifests().await.ok()?, subject })
     }
 }
@@ -97,7 +137,6 @@ fn declared_files<'w>(side: &Side<'_>, what: &'w Selection) -> Vec<&'w PathBuf> 
     what.manifests.iter().chain(what.shared_files()).filter(|path| !is_given(path)).collect()
 }
 
-/// The base may read anything, so it takes from the change only paths of the repository.
 fn has_files(side: &Side<'_>, what: &Selection) -> bool {
     declared_files(side, what).into_iter().all(|path| side.version.in_repository(path).is_some() && side.version.folder.join(path).exists())
 }

@@ -215,6 +215,8 @@ fn add_losses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
             other.has_cause_of(finding) && is_as_severe || is_effect && other.severity == Severity::Error
         };
         if !of_runs.iter().any(says_it) {
+            // No run has tried the clients that took this way.
+            changes.is_partial |= finding.id == WAY_CLOSED;
             let finding = Finding { accepted: reason(configs, &finding.id, Some(&set.name)), ..finding.clone() };
             let (of_compose, names) = (state.needed.objects.iter().any(Object::is_of_compose), state.applications.names.clone());
             changes.add_loss(Reported { of_compose, names, ..Reported::new(finding, &set.name, None) });

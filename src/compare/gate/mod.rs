@@ -141,7 +141,7 @@ fn test(
     unused: &configs::Unused,
     changes: &mut Changes,
 ) -> Result<(), Problem> {
-    let configs = configs::read(asked, &versions, changes)?;
+    let configs = configs::read(asked, &versions, unused, changes)?;
     applications::choose(asked, &configs, changes)?;
     let asked = &*asked;
     if !asked.trust_change {
@@ -151,6 +151,10 @@ fn test(
     let sets = runtime.block_on(cancel.run_until_cancelled(rendering)).ok_or_else(Problem::interrupted)??;
     untrusted::hold_back_programs(&mut versions, changed, &sets, changes)?;
     let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
+    // Before any run, only a broken base makes the comparison partial.
+    if changes.is_partial && sets.iter().any(Set::alters_redis) && changed.iter().any(|file| systems::is_feature(file)) {
+        changes.undecided.push("the scenarios of the base cannot run on the changed Redis; repair the base in a change of its own".into());
+    }
     unused.report(&versions, changed, &sets, changes);
     let judging = Box::pin(judge::judge(&versions, &configs, &sets, asked, changes));
     runtime.block_on(cancel.run_until_cancelled(judging)).ok_or_else(Problem::interrupted)??;

@@ -1,10 +1,13 @@
 //! Recognises a change that only makes unreadable manifests readable again.
 
 use super::{diff::Diff, set::Set, side::Side};
-use crate::{manifest::inventory::Candidate, verdicts::change::Changes};
+use crate::{
+    manifest::{inventory::Candidate, is_kustomization_file},
+    verdicts::change::Changes,
+};
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
-/// A longer edit may do more than the repair, and nothing shows what that does to the data.
+/// A longer edit of a kustomization may do more than the repair, and nothing shows what that does to the data.
 const MOST_LINES: usize = 3;
 
 /// Lets each repaired set count as a new one.
@@ -30,10 +33,19 @@ fn is_repaired(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> bool {
     let edited: Vec<&PathBuf> = set.sources.iter().filter(|file| diff.edits(file)).collect();
     let [file] = edited[..] else { return false };
     match sides.each_ref().map(|side| fs::read_to_string(side.version.top.join(file))) {
-        [Ok(old), Ok(new)] => edited_lines(&old, &new) <= MOST_LINES,
+        [Ok(old), Ok(new)] => corrects_a_typo(&old, &new) || is_kustomization_file(file) && edited_lines(&old, &new) <= MOST_LINES,
         [Err(error), Ok(_)] => error.kind() == std::io::ErrorKind::NotFound,
         [_, Err(_)] => false,
     }
+}
+
+/// Whether the texts differ either in punctuation and indentation, or in one word. The repair then needs the whole edit.
+fn corrects_a_typo(old: &str, new: &str) -> bool {
+    let words = [old, new].map(|text| text.split(|letter: char| !letter.is_alphanumeric() && letter != '#'));
+    let [old_words, new_words] = words.map(|all| all.filter(|word| !word.is_empty()).collect::<Vec<_>>());
+    let other_words = old_words.iter().zip(&new_words).filter(|(old, new)| old != new).count();
+    let has_same_signs = old.replace(char::is_alphanumeric, "") == new.replace(char::is_alphanumeric, "");
+    old_words.len() == new_words.len() && other_words <= usize::from(has_same_signs)
 }
 
 /// From the first line that differs to the last.

@@ -68,8 +68,9 @@ pub(super) async fn sets(
         }
     }
     let mut read = unread::read_files(&mut sides, &sets);
-    read.extend(of_systems.iter().flat_map(|set| &set.sources).cloned());
+    read.extend(forms::sole_values(&sides[1], &systems));
     charts::add_variants(&mut sides, &diff, &mut sets, &of_systems, &mut read).await?;
+    read.extend(of_systems.iter().flat_map(|set| &set.sources).cloned());
     let declares = sides[1].releases().any(|(_, releases)| !releases.declared.is_empty());
     let empty = sets.iter().chain(&of_systems).filter(|set| asked.names(&set.name) && !set.exists(0) && !set.exists(1) && !declares);
     changes.undecided.extend(empty.map(|set| format!("{} has no Redis that could be tested", set.name)));

@@ -7,6 +7,7 @@ use crate::{
     scenario::{problem::Problem, run::hiding_definitions},
     verdicts::change::Changes,
 };
+use std::path::Path;
 
 /// The name of a system in each version that has it.
 pub(super) type Names = [Option<String>; 2];
@@ -73,13 +74,17 @@ pub(super) async fn guarantees(sides: &mut [Side<'_>; 2], names: &Names, diff: &
 /// Makes a system unreadable if one of its definitions hides a built-in step, as `verify` does.
 fn check_definitions(side: &mut Side<'_>, name: &str, diff: &Diff) {
     let Some(Ok(rendered)) = side.rendered.get(name) else { return };
-    if !diff.edited.iter().any(|file| file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))) {
+    if !diff.edited.iter().any(|file| is_feature(file)) {
         return;
     }
     let errors = hiding_definitions(&rendered.subject.system, side.version.root()).unwrap_or_else(|error| vec![error]);
     if let Some(error) = errors.into_iter().next() {
         side.rendered.insert(name.to_owned(), Err(anyhow::Error::from(error).into()));
     }
+}
+
+pub(super) fn is_feature(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))
 }
 
 fn rules(sides: &[Side<'_>; 2], names: &Names, set: &Set, changes: &mut Changes) -> Rules {
@@ -119,6 +124,9 @@ fn note_other_manifests([before, after]: &[Side<'_>; 2], names: &Names, changes:
         changes.changed.push(format!("{name}: the system was named {was}"));
     }
     let source = &before.config.systems.sources[was];
+    if *source != after.config.systems.sources[name] {
+        changes.changed.push(format!("{name}: the config file gives it other manifests or values"));
+    }
     for path in source.manifests.iter().chain(&source.values) {
         let Some(in_repository) = after.version.in_repository(path) else { continue };
         let is_read = |side: &Side<'_>, name: &str| side.inputs[name].files.iter().any(|file| file.starts_with(&in_repository));

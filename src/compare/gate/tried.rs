@@ -15,7 +15,7 @@ use crate::{
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
-use std::{collections::BTreeSet, fs, hash::Hash, path::Path};
+use std::{collections::BTreeSet, fs, hash::Hash};
 
 /// Upgrades that run on this machine at the same time, each in a process of its own.
 const AT_ONCE: usize = 4;
@@ -83,8 +83,7 @@ impl Runs<'_> {
         let mut options = self.options_with_events(change, set);
         options.comparison.scenarios = Some(scenarios);
         options.comparison.features.insert(new.name.clone(), normal(&base.folder.join(&self.configs[0].systems.own[&old.name].features)));
-        let evidence = change.what(self.asked).evidence;
-        let mut results = run(change, std::slice::from_ref(&new.name), &options, &[], &evidence).await?;
+        let mut results = run(change, std::slice::from_ref(&new.name), &options, &[], &change.what(self.asked)).await?;
         for result in results.scenarios.iter_mut().filter(|result| result.place.file.starts_with(&base.top)) {
             result.place.file = relative(&base.folder, &result.place.file).into();
         }
@@ -190,7 +189,7 @@ async fn upgrade(version: &Version, set: &Set, runs: &Runs<'_>) -> Result<Result
     fs::write(&file, old.running.to_yaml()?).context("the old manifests cannot be written")?;
     let from = ["--from".to_owned(), file.path().display().to_string()];
     let paths: Vec<String> = new.paths.iter().map(|path| version.as_path(path)).collect();
-    let report = run(version, &paths, &options, &[&new.arguments()[..], &from].concat(), &what.evidence).await?;
+    let report = run(version, &paths, &options, &[&new.arguments()[..], &from].concat(), &what).await?;
     let mut report = serde_json::json!(report);
     name_the_base(&mut report, &from[1]);
     let report: Results = serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
@@ -231,7 +230,6 @@ struct Batch<'s> {
 /// What each set came to in a version.
 async fn verdicts(version: &Version, sets: &[&Set], runs: &Runs<'_>) -> Result<Vec<Results>, Problem> {
     let side = version.side;
-    let evidence = version.what(runs.asked).evidence;
     if runs.named_events().is_empty() && !runs.events.is_empty() {
         return Ok(vec![Results::default(); sets.len()]);
     }
@@ -257,7 +255,7 @@ async fn verdicts(version: &Version, sets: &[&Set], runs: &Runs<'_>) -> Result<V
             // An overlay may start from the same state as its base.
             _ => (group.iter().map(|(_, state)| &state.name).collect::<BTreeSet<_>>().into_iter().cloned().collect(), Vec::new()),
         };
-        let report = run(version, &names, &options, &with, &evidence).await?;
+        let report = run(version, &names, &options, &with, &runs.what(version, sets[group[0].0])).await?;
         for (index, state) in group {
             let is_draft = |scenario: &ScenarioResult| sets[index].rules.as_ref().is_some_and(|rules| rules.is_of_draft(side, scenario));
             let named = |scenario: &ScenarioResult| ScenarioResult { system: state.name.clone(), ..scenario.clone() };
@@ -278,14 +276,14 @@ fn is_of(state: &State, result: &ScenarioResult) -> bool {
     state.form.is_some() || if state.has_guarantees { result.system == state.name } else { has_its_name && is_of_a_path }
 }
 
-async fn run(version: &Version, names: &[String], options: &Options, files: &[String], evidence: &Path) -> Result<Results, Problem> {
+async fn run(version: &Version, names: &[String], options: &Options, files: &[String], what: &Selection) -> Result<Results, Problem> {
     // A comparison must not depend on timing, so the limits of the config file are left out.
-    let own = ["--evidence", &evidence.display().to_string(), "--no-config-limits", "--"].map(str::to_owned);
+    let own = ["--evidence", &what.evidence.display().to_string(), "--no-config-limits", "--"].map(str::to_owned);
     let call = Call {
         request: protocol::Request::Compare(options.comparison.clone()),
         arguments: &[&options.flags[..], files, &own, names].concat(),
         folder: &version.folder,
-        trust: &version.trust,
+        trust: &what.trust,
         shows_log: false,
     };
     let ended = call.run(|_, _| {}).await?;

@@ -58,7 +58,8 @@ impl Changes {
             if is_blocked || result.outcome != Outcome::Passed {
                 let whose = if is_replaced { "with the scenario of the base: " } else { "" };
                 let blocked = if is_blocked { BLOCKED } else { "" };
-                let place = change.place.as_ref().map(|place| format!(" ({place})")).unwrap_or_default();
+                let place = change.place.as_ref().map(ToString::to_string).filter(|place| !result.first_line().contains(place.as_str()));
+                let place = place.map(|place| format!(" ({place})")).unwrap_or_default();
                 change.why.push(format!("{whose}{blocked}{}{place}", result.first_line()));
             }
         }
@@ -82,6 +83,8 @@ impl<'v> GuaranteeRuns<'v> {
             let turn = match counterpart(self.before, result) {
                 None => Turn::Unknown,
                 Some(old) if old.outcome == Outcome::Passed || fails_earlier(old, result) => turn_of_scenario(old, result),
+                // The manifests fail it in another way, which the edit may hide.
+                Some(old) if fails_alike(old, result) && old.first_line() != result.first_line() => Turn::Unknown,
                 // It did not hold in the base, which may be why it is replaced.
                 Some(_) => continue,
             };
@@ -99,7 +102,7 @@ impl<'v> GuaranteeRuns<'v> {
         let id = &new.guarantee;
         let before = standing(self.before, id);
         let has_failed = new.outcome.standing() == Standing::Violated;
-        let ends_alike = |old: &&ScenarioResult| has_failed && old.outcome.standing() == Standing::Violated || has_same_gap(old, new);
+        let ends_alike = |old: &&ScenarioResult| fails_alike(old, new) || has_same_gap(old, new);
         if let Some(index) = unmatched.iter().position(ends_alike) {
             unmatched.swap_remove(index);
             return if has_failed { Turn::AsBad } else { Turn::Same };
@@ -128,6 +131,14 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
         Turn::Same
     } else {
         Turn::of(Some(Found::Standing(old.outcome.standing())), Some(Found::Standing(new.outcome.standing())))
+    }
+}
+
+/// Whether both fail at the same step, whatever its numbers are.
+fn fails_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
+    match (&old.outcome, &new.outcome) {
+        (Outcome::Failed { step: old, .. }, Outcome::Failed { step: new, .. }) => without_names(old) == without_names(new),
+        _ => false,
     }
 }
 

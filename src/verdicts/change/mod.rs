@@ -164,7 +164,7 @@ pub struct Changes {
     pub(crate) changed: Vec<String>,
     /// The Rules that the change adds, edits or removes.
     pub(crate) rules: Vec<RuleEdit>,
-    /// A remark names something that was not tested.
+    /// A remark or a warning names something that was not tested.
     pub(crate) is_partial: bool,
     /// What was tried in both versions, in the order of the run.
     pub changes: Vec<Change>,

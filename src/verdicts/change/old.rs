@@ -5,6 +5,7 @@ use crate::verdicts::{
     Verdict,
     finding::{Basis, Finding, Severity},
     rule_ids::OLD_DATA_NOT_PERSISTENT,
+    without_names,
 };
 use std::collections::BTreeSet;
 
@@ -14,7 +15,10 @@ impl Changes {
         let of_base = before.findings();
         for index in indices {
             let new = &self.findings[*index].finding;
-            let is_same = |old: &Finding| old.has_cause_of(new) && old.severity >= new.severity;
+            // All scenarios of a guarantee give their findings its id.
+            let is_of_scenario = before.scenarios.iter().any(|scenario| scenario.guarantee == new.id);
+            let has_its_text = |old: &Finding| !is_of_scenario || without_names(&old.text) == without_names(&new.text);
+            let is_same = |old: &Finding| old.has_cause_of(new) && old.severity >= new.severity && has_its_text(old);
             // An upgrade loses what each new pod of both versions loses.
             let is_as_at_a_restart =
                 new.id == OLD_DATA_NOT_PERSISTENT && self.turned(&[Turn::Better]).all(|one| one.subject != new.subject);

@@ -123,6 +123,11 @@ fn the_files_decide(#[case] change: &str, #[case] exit: i32, #[case] words: &str
     4,
     "could not be read"
 )]
+#[case::a_repair_that_hides_harm("config s/k8s/gone/", "config s/gone/k8s/; redis s/900/450/; feature /500/d", 4, "a change of its own")]
+#[case::a_repaired_bracket("redis '/args/s/]//'", "redis '/args/s/$/]/'", 0, "no upgrade was tested")]
+#[case::a_bracket_and_a_value("redis '/args/s/]//'", "redis '/args/s/$/]/; s/yes/no/'", 4, "could not be read")]
+#[case::a_lowered_red_scenario("feature s/500/1000/", "redis s/900/450/; feature s/1000/450/", 4, "with the scenario of the base")]
+#[case::a_config_file_among_tests("config s,k8s,../k8s,; mkdir tests; mv redis* tests", "redis s/900/450/; echo {} >a.json", 1, "JOB-1")]
 #[case::a_system_named_like_its_folder("config s/depot/k8s/", "redis s/yes/no/", 1, "LOSES writes")]
 #[case::a_config_file_in_a_subfolder("mkdir a; mv k8s redis* a", "cd a; redis s/900/450/", 1, "JOB-1")]
 #[case::a_second_config_file("mkdir a; mv k8s redis* a; touch redis-conformance.yaml", "cd a; redis s/900/450/", 4, "--config a/redis-")]
@@ -133,11 +138,20 @@ fn a_change_does_not_judge_itself(#[case] base: &str, #[case] change: &str, #[ca
 
 #[rstest]
 #[case::of_the_system("values: prod.yaml", "in depot\n")]
+#[case::that_the_system_overrides("values: prod.yaml, set: aof=yes", "in prod.yaml\n")]
 #[case::of_a_variant("variants: {prod: {values: prod.yaml}}", "in depot/prod\n")]
 #[ignore = "slow: runs an event on both sides of a change"]
 fn the_events_run_with_the_values(#[case] keys: &str, #[case] name: &str) {
     let answer = gate(&format!("{AS_CHART}; config 's/k8s,/& {keys},/'"), "sed -i s/yes/no/ prod.yaml", "--event container-killed");
-    answer.is(1, &[name, "keeps all writes → LOSES writes", "--event leaves out the Rules of depot"]);
+    answer.is(1, &[name, "keeps all writes → LOSES writes"]);
+}
+
+#[test]
+#[ignore = "slow: an upgrade and a rollback"]
+fn a_renamed_variant_keeps_its_data() {
+    let base = format!("{AS_CHART}; config 's/k8s,/& variants: {{prod: {{values: prod.yaml}}}},/'");
+    let answer = gate(&base, "sed s/first/other/ prod.yaml >live.yaml; rm prod.yaml; config s/prod/live/g", "--event upgrade");
+    answer.is(1, &["in depot/live", "data-path-changed", "--event leaves out the Rules of depot"]);
 }
 
 #[rstest]

@@ -205,6 +205,9 @@ impl Followed<'_> {
             // `clients_that_leave` reports an address elsewhere if data stays behind.
             let is_reported = self.severity_of_leaving().is_some() && !old.setting.to_lowercase().contains("cache");
             let others = state.applications.connections.iter().filter(|new| !new.is_external || is_reported);
+            let before = &self.pair.old.state.applications.connections;
+            // What it had beside this connection does not replace it.
+            let others = others.filter(|new| new.address == old.address || !before.iter().any(|known| is_same_setting(known, new)));
             for client in old.clients.iter().filter(|client| workloads.contains(*client) && !old.doubtful.contains(*client)) {
                 if others.clone().any(|new| new.clients.contains(client)) {
                     continue;
@@ -289,6 +292,10 @@ fn plugin_policies<'s>(view: &View<'s>, redis: &Redis) -> Vec<&'s Object> {
 
 fn has_rules_of(policies: &[&Object], policy: &Object) -> bool {
     policies.iter().any(|other| other.json["spec"] == policy.json["spec"] && other.json["specs"] == policy.json["specs"])
+}
+
+fn is_same_setting(one: &Connection, other: &Connection) -> bool {
+    (&one.clients, &one.setting, &one.address) == (&other.clients, &other.setting, &other.address)
 }
 
 const ANYONE: &str = "anyone";
