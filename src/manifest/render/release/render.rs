@@ -91,7 +91,7 @@ impl Prepared {
         chart.pull_dependencies(&merged(&values, &set), options).await?;
         second_documents.extend(chart.second_documents());
         values.iter().try_for_each(|values| values::check(values, |at| chart.has_switch(at)))?;
-        let name = release.name.clone().unwrap_or_else(|| chart.name().to_owned());
+        let name = release.name.clone().unwrap_or_else(|| chart.name().to_lowercase().replace(['_', ' '], "-"));
         if name.starts_with('-') {
             return Err(format!("{name} is no valid release name"));
         }

@@ -56,7 +56,8 @@ pub(super) fn of(template: &str) -> Vec<Action<'_>> {
             }
         };
         let assigned = words.iter().position(|word| *word == "=");
-        let values: Vec<String> = words[assigned.unwrap_or(0)..].iter().filter_map(value).collect();
+        let with_keys = |at: usize| Some(value(&words[at])? + &keys_looked_up(&words[..at], &words[at + 1..]));
+        let values: Vec<String> = (assigned.unwrap_or(0)..words.len()).filter_map(with_keys).collect();
         if let Some(name) = words[..assigned.unwrap_or(0)].iter().copied().rfind(|word| word.starts_with('$')) {
             variables.remove(name);
             variables.extend(values.first().map(|value| (name, value.clone())));
@@ -78,6 +79,18 @@ pub(super) fn of(template: &str) -> Vec<Action<'_>> {
         all.push(action);
     }
     all
+}
+
+/// The pointer that `dig`, `index` or `get` follows into the value between these words.
+fn keys_looked_up(before: &[&str], after: &[&str]) -> String {
+    let is_string = |word: &&&str| word.starts_with('"');
+    let first_string = before.len() - before.iter().rev().take_while(is_string).count();
+    let keys = match (before[..first_string].last().copied(), &before[first_string..]) {
+        (Some("dig"), [keys @ .., _default]) => keys,
+        (Some("index" | "get"), []) => &after[..after.iter().take_while(is_string).count()],
+        _ => return String::new(),
+    };
+    keys.iter().fold(String::new(), |at, key| crate::manifest::pointer::join(&at, key.trim_matches('"')))
 }
 
 /// The words of the action with which a text begins, and the text after it.
