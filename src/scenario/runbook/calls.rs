@@ -150,10 +150,11 @@ fn commands(letters: &mut Chars<'_>, end: Option<char>, depth: usize) -> Vec<Str
     let mut command = String::new();
     let mut quote = None;
     while let Some(letter) = letters.next() {
+        let follows_dollar = command.ends_with('$') && !command.ends_with("\\$");
         match (letter, quote) {
             ('\\', None | Some('"')) => command.extend([letter].into_iter().chain(letters.next())),
             (_, None) if Some(letter) == end => break,
-            ('(' | '`', None | Some('"')) if depth < DEEPEST && (letter == '`' || command.ends_with('$')) => {
+            ('(' | '`', None | Some('"')) if depth < DEEPEST && (letter == '`' || follows_dollar) => {
                 let is_arithmetic = letters.as_str().starts_with('(');
                 let inner = commands(letters, Some(if letter == '`' { '`' } else { ')' }), depth + 1);
                 all.extend(inner.into_iter().filter(|_| !is_arithmetic));
