@@ -57,7 +57,7 @@ const AS_CHART: &str = "redis \"s/'yes'/'{{ .Values.aof }}'/; s/first/{{ .Values
 mkdir templates; mv redis.yaml templates; echo '{apiVersion: v2, name: jobs, version: 1.0.0}' >Chart.yaml
 printf 'aof: \"no\"\\nfolder: first\\n' >values.yaml; sed s/no/yes/ values.yaml >../prod.yaml; cd ..";
 const AS_COMPOSE: &str = "rm -r k8s; mv compose.txt compose.yaml; config s/k8s/compose.yaml/
-mkdir web; echo 'redis: {url: \"redis://:made-up-4711@jobs:6379/0\"}' >web/settings.yml";
+mkdir web; printf 'redis:\\n  url: redis://:made-up-4711@jobs:6379/0\\n' >web/settings.yml";
 
 fn commit(repository: &Repository, script: &str) {
     repository.shell(&format!("{EDITORS}{script}")).passes();
