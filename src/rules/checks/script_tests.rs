@@ -2,7 +2,7 @@
 
 use super::tests::{findings, set};
 use crate::{
-    manifest::{Index, ManifestSet, Roles, applications::Usage},
+    manifest::{Index, ManifestSet, Roles, applications::Applications},
     rules::{Rule, predict},
     verdicts::outlook::Kept,
 };
@@ -16,13 +16,10 @@ const BAIT: &str = "bootstrap trap exec redis-server; rm -rf /data/* dump.rdb; c
 
 /// The findings, and what the line of `check` says about the data.
 fn verdict(set: &ManifestSet) -> (Vec<String>, Vec<[Kept; 3]>) {
-    let (_, lines) = predict(&Index::of(set), &Roles::of(set), |_| Usage::default());
-    let labels = findings(set).into_iter().map(|finding| finding.label()).collect();
+    let applications = Applications::of_set(set);
+    let (found, lines) = predict(&Index::of(set), &Roles::of(set), |redis| applications.usage(redis, None, false));
+    let labels = found.into_iter().map(|finding| finding.label()).collect();
     (labels, lines.iter().map(|line| [line.restart, line.kill, line.rollout]).collect())
-}
-
-fn examples() -> impl Iterator<Item = &'static str> {
-    Rule::all().filter_map(|rule| rule.example).flatten()
 }
 
 fn edited(example: &str, edit: &dyn Fn(&mut Value)) -> ManifestSet {
@@ -46,25 +43,22 @@ fn prepend(line: &str, value: &mut Value) {
         *value = json!(["sh", "-c", "exec redis-server /conf/redis.conf"]);
     }
     if value.get(1).is_some_and(|option| option == "-c") {
-        value[2] = format!("{line}\n{}", value[2].as_str().expect("a script")).into();
+        value[2] = format!("{}\n{}", line.replace("BAIT", BAIT), value[2].as_str().expect("a script")).into();
     }
 }
 
-#[rstest]
-#[case::a_comment("# BAIT")]
-#[case::a_message("echo 'BAIT'")]
-#[case::an_error_message("printf '%s\\n' \"BAIT $REDIS_PASSWORD $HOSTNAME `hostname`\" >&2")]
-#[case::a_banner("cat <<END\nBAIT\nEND")]
-#[case::in_a_function("greet() { if true; then echo 'BAIT'; fi; }; greet")]
-#[case::through_a_function("log() { echo \"$*\"; }; log 'BAIT'")]
-#[case::through_a_pipe("echo 'BAIT' | tee -a /tmp/start.log")]
-fn a_line_without_effect_changes_no_finding(#[case] line: &str) {
-    let line = line.replace("BAIT", BAIT);
-    for example in examples() {
-        let plain = edited(example, &|value| prepend("true", value));
-        assert_eq!(verdict(&edited(example, &|value| prepend(&line, value))), verdict(&plain), "{example}");
-    }
-}
+const MESSAGES: &str = r#"# BAIT
+echo 'BAIT'
+printf '%s\n' "BAIT $REDIS_PASSWORD $HOSTNAME `hostname`" >&2
+cat <<END
+BAIT
+END
+greet() { if true; then echo 'BAIT'; fi; }; greet
+log() { echo "$*"; }; log 'BAIT'
+echo 'BAIT' | tee -a /tmp/start.log"#;
+
+/// A digest pins a floating tag, and can be pulled after its tag was withdrawn.
+const ABOUT_THE_TAG: [&str; 2] = ["[floating-image-tag]", "[image-withdrawn]"];
 
 fn pin(value: &mut Value) {
     if let Some(Value::String(image)) = value.get_mut("image")
@@ -80,13 +74,17 @@ fn rename_container(value: &mut Value) {
     }
 }
 
-#[rstest]
-#[case::a_digest(pin)]
-#[case::another_name(rename_container)]
-fn a_digest_or_a_name_changes_no_finding(#[case] edit: fn(&mut Value)) {
-    for example in examples() {
-        let mut verdicts = [verdict(&edited(example, &|_| {})), verdict(&edited(example, &edit))];
-        verdicts.iter_mut().for_each(|(labels, _)| labels.retain(|label| !label.ends_with("[floating-image-tag]")));
+fn disguise(value: &mut Value) {
+    prepend(MESSAGES, value);
+    pin(value);
+    rename_container(value);
+}
+
+#[test]
+fn messages_comments_digests_and_names_change_no_finding() {
+    for example in Rule::all().filter_map(|rule| rule.example).flatten() {
+        let mut verdicts = [verdict(&edited(example, &|value| prepend("true", value))), verdict(&edited(example, &disguise))];
+        verdicts.iter_mut().for_each(|(labels, _)| labels.retain(|label| !ABOUT_THE_TAG.iter().any(|id| label.ends_with(*id))));
         assert_eq!(verdicts[0], verdicts[1], "{example}");
     }
 }
