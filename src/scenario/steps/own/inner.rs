@@ -73,6 +73,7 @@ fn bind_step(world: &World, step: &gherkin::Step, own: &[Definition]) -> Result<
 /// A check whose premise did not occur fails at once: a plain test has no later moment at which to say so.
 async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> Step {
     world.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
+    world.stage.assumed.begin_step();
     let unmet = world.grounds.unmet.len();
     bound.call(world).await.map_err(|failure| with_fix(world, bound, failure))?;
     assumed::hold_pass(&world.stage)?;
