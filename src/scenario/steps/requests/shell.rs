@@ -7,6 +7,8 @@ const ERROR_CODES: &str = "BUSY BUSYGROUP CLUSTERDOWN CROSSSLOT DENIED ERR EXECA
     NOPERM NOQUORUM NOREPLICAS NOSCRIPT OOM READONLY TRYAGAIN WRONGPASS WRONGTYPE";
 /// Begins each line that the watcher adds to standard error. An error, an exit code, or nothing for an empty reply follows.
 const MARK: &str = "redis-conformance-saw:";
+/// Follows the mark if the container lacks the tools of the watcher.
+const UNWATCHED: &str = "unwatched";
 /// Runs its arguments, and passes on their output and their exit code. It reports to descriptor 9. 141 is a closed pipe.
 const WATCHER: &str = r#"exec 6>&1; code=$({ { { "$@"; echo $? >&7; } | tee /dev/fd/8 | LC_ALL=C sed -n -E -e "1s/^\$/MARK/p" -e "s/^(.error. |error:.|ERROR,.)?((CODES) )/MARK\2/p" >&9; } 8>&1 | cat >&6; } 7>&1); case $code in 0|141) ;; *) echo "MARK$code" >&9 ;; esac; exit $code"#;
 /// Programs that start `redis-cli`.
@@ -35,6 +37,19 @@ fn needs_watcher(script: &str) -> bool {
     Command::has_cli(script) && may_hide && !(would_change || expects_failure)
 }
 
+fn escapes_watcher(script: &str) -> bool {
+    let is_called_by_path = FORKS.iter().any(|fork| script.contains(&format!("/{fork}-cli ")));
+    Command::has_cli(script) && (is_called_by_path || !needs_watcher(script))
+}
+
+/// Whether a pipe or `$(…)` would have given this output for an error too.
+fn may_be_of_an_error(script: &str, output: &str) -> bool {
+    let is_count_of_error = script.contains("wc ") && ["1", "2"].contains(&output.trim());
+    let last_search = script.rsplit('|').next().unwrap_or(script);
+    let awaits_success = words(last_search).any(|word| ["PONG", "OK"].contains(&word)) || script.trim_end().ends_with("done");
+    has_pipe(script) && !awaits_success && (is_count_of_error || ["", "0"].contains(&output.trim()))
+}
+
 /// The line to run before the script, which puts the watcher around each call of `redis-cli`. It is empty if none is needed.
 pub(super) fn prelude(script: &str) -> String {
     if !needs_watcher(script) {
@@ -50,7 +65,7 @@ pub(super) fn prelude(script: &str) -> String {
     let aliases: Vec<String> = programs.iter().map(|program| format!("{program}='sh -c \"$_watcher\" sh {program}'")).collect();
     let has_tools = "[ \"$({ echo a | tee /dev/fd/8 8>&1 >/dev/null | sed -E s/a/b/ | cat; } 2>&1)\" = b ]";
     format!(
-        "exec 9>&2; _watcher='{watcher}'; shopt -s expand_aliases 2>/dev/null || :; if {has_tools}; then alias {}; fi\n",
+        "exec 9>&2; _watcher='{watcher}'; shopt -s expand_aliases 2>/dev/null || :; if {has_tools}; then alias {}; else echo {MARK}{UNWATCHED} >&2; fi\n",
         aliases.join(" ")
     )
 }
@@ -62,7 +77,8 @@ pub(super) fn without_reports(standard_error: &str) -> String {
 
 /// Why the output and the exit code do not answer the question, with the remedy.
 pub(super) fn hidden_error(script: &str, code: i32, output: &str, standard_error: &str) -> Option<String> {
-    let mut reports = standard_error.lines().filter_map(|line| Some(line.split_once(MARK)?.1));
+    let unwatched = escapes_watcher(script).then_some(UNWATCHED);
+    let mut reports = standard_error.lines().filter_map(|line| Some(line.split_once(MARK)?.1)).chain(unwatched);
     if let Some(problem) = reports.find_map(|report| problem_of(report, script, code, output)) {
         return Some(format!("{problem}; correct the command, or write: \"…\" is sent to Redis"));
     }
@@ -74,6 +90,10 @@ pub(super) fn hidden_error(script: &str, code: i32, output: &str, standard_error
 }
 
 fn problem_of(report: &str, script: &str, code: i32, output: &str) -> Option<String> {
+    if report == UNWATCHED {
+        return may_be_of_an_error(script, output)
+            .then(|| "the command may hide an error of redis-cli, which cannot be watched here".into());
+    }
     if report.is_empty() {
         let is_miscounted = script.contains("wc -l") && output.trim() == "1";
         return is_miscounted.then(|| "redis-cli prints an empty reply as one line, which wc has counted".into());
@@ -104,4 +124,27 @@ fn names_error(word: &str, error: &str) -> bool {
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| letter.is_whitespace() || "'\"^.,;|()\\".contains(letter))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::by_path("/usr/bin/redis-cli KEYS '*' | grep -c tmp", "0", "", true)]
+    #[case::by_path_with_hits("/usr/bin/redis-cli KEYS '*' | grep -c tmp", "7", "", false)]
+    #[case::by_path_without_a_pipe("/usr/bin/redis-cli DBSIZE", "0", "", false)]
+    #[case::after_a_loop("until redis-cli PING | grep -q PONG; do :; done; redis-cli KEYS '*' | wc -l", "2", "", true)]
+    #[case::only_a_loop("until redis-cli PING | grep -q PONG; do :; done", "", "", false)]
+    #[case::without_tools("redis-cli KEYS '*' | grep tmp", "", "redis-conformance-saw:unwatched", true)]
+    #[case::watched("redis-cli KEYS '*' | grep tmp", "", "", false)]
+    fn an_unwatched_pipe_proves_no_absence(
+        #[case] script: &str,
+        #[case] output: &str,
+        #[case] standard_error: &str,
+        #[case] is_refused: bool,
+    ) {
+        assert_eq!(hidden_error(script, 0, output, standard_error).is_some(), is_refused);
+    }
 }
