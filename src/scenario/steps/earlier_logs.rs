@@ -8,11 +8,14 @@ use crate::{
         stage::live::container_in,
         words::{Check, Reading, Subject},
     },
-    targets::{ContainerRef, TargetError, is_of, status::ContainerStatus},
+    targets::{ContainerRef, Target, TargetError, is_of, status::ContainerStatus},
 };
 use cucumber::gherkin;
 use serde_json::Value;
-use std::pin::Pin;
+use std::{
+    pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
     sync::watch,
@@ -39,33 +42,66 @@ struct Followed {
 }
 
 #[derive(Default)]
-struct EarlierLogs {
+struct Runs {
     followed: Vec<Followed>,
     /// Dropping it ends the readers.
     readers: JoinSet<()>,
 }
 
-/// Starts to follow each running container that is new, if a step may need its log.
+#[derive(Default)]
+struct EarlierLogs {
+    runs: Arc<Mutex<Runs>>,
+    /// Finds the containers that start during a step.
+    watcher: JoinSet<()>,
+}
+
+fn lock(runs: &Mutex<Runs>) -> MutexGuard<'_, Runs> {
+    runs.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Follows each container that runs or will run, if a step may need its log.
 pub(super) async fn follow(world: &mut World) -> Step {
     let Some(target) = world.stage.standing().filter(|_| may_be_needed(world)).cloned() else { return Ok(()) };
     let logs = world.state.get_mut::<EarlierLogs>();
+    follow_new(target.as_ref(), &logs.runs).await?;
+    if logs.watcher.is_empty() {
+        logs.watcher.spawn(follow_changes(target, Arc::clone(&logs.runs)));
+    }
+    Ok(())
+}
+
+async fn follow_changes(target: Arc<dyn Target>, runs: Arc<Mutex<Runs>>) {
+    let mut changes = target.changes();
+    while changes.changed().await.is_ok() {
+        if let Err(error) = follow_new(target.as_ref(), &runs).await {
+            tracing::debug!(%error, "the next change or step lists the pods again");
+        }
+    }
+}
+
+async fn follow_new(target: &dyn Target, runs: &Mutex<Runs>) -> Result<(), TargetError> {
     for pod in target.list("Pod", None).await? {
-        for status in ContainerStatus::lasting(&pod) {
-            let id = format!("{} {} {}", text(&pod, "/metadata/uid"), status.name, status.restarts);
-            if logs.followed.iter().any(|known| known.id == id) {
+        for (id, container) in containers_of(&pod) {
+            if lock(runs).followed.iter().any(|known| known.id == id) {
                 continue;
             }
-            let container = container_in(&pod, status.name);
             let (sender, log) = watch::channel(Log::default());
             match target.follow_logs(&container).await {
-                Ok(stream) => drop(logs.readers.spawn(read(stream, sender))),
+                Ok(stream) => drop(lock(runs).readers.spawn(read(stream, sender))),
                 Err(TargetError::Missing(_)) => continue,
                 Err(error) => sender.send_modify(|log| log.cut = Some(error.to_string())),
             }
-            logs.followed.push(Followed { pod: pod.clone(), container, id, log });
+            lock(runs).followed.push(Followed { pod: pod.clone(), container, id, log });
         }
     }
     Ok(())
+}
+
+/// Those that have started, each with the id of its present run.
+fn containers_of(pod: &Value) -> Vec<(String, ContainerRef)> {
+    let uid = text(pod, "/metadata/uid");
+    let started = ContainerStatus::lasting(pod).filter(|status| status.is_running() || status.exit().or(status.last_exit).is_some());
+    started.map(|status| (format!("{uid} {} {}", status.name, status.restarts), container_in(pod, status.name))).collect()
 }
 
 fn may_be_needed(world: &World) -> bool {
@@ -95,6 +131,6 @@ async fn read(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sender<
 
 /// The log of each followed run of these containers of the workload, the present ones included.
 pub(super) fn of(world: &World, workload: &ObjectKey, is_meant: impl Fn(&ContainerRef) -> bool) -> Vec<Log> {
-    let all = world.state.get::<EarlierLogs>().followed.iter();
-    all.filter(|run| is_of(&run.pod, workload) && is_meant(&run.container)).map(|run| run.log.borrow().clone()).collect()
+    let runs = lock(&world.state.get::<EarlierLogs>().runs);
+    runs.followed.iter().filter(|run| is_of(&run.pod, workload) && is_meant(&run.container)).map(|run| run.log.borrow().clone()).collect()
 }
