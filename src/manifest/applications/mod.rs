@@ -18,6 +18,7 @@ mod workers;
 use self::{
     client::{Bundled, Client, Evidence},
     destination::{NOT_ELSEWHERE, Network},
+    policies::UndecidedLink,
 };
 use super::{
     Container, Index, ManifestSet, Object, ObjectKey, Place, Roles, Source, Workload,
@@ -65,6 +66,7 @@ pub(crate) struct Applications {
     passwords: BTreeSet<String>,
     /// [`Usage::unknown_policy`] by namespace.
     unknown_policies: HashMap<String, String>,
+    undecided_links: HashMap<String, Vec<UndecidedLink>>,
     /// The Redis workloads of a Compose project for development.
     for_development: HashMap<ObjectKey, Development>,
 }
@@ -87,6 +89,8 @@ pub(crate) struct Usage {
     pub(crate) restore: Option<Restore>,
     /// Why the NetworkPolicies that isolate it are not all that decides who reaches it.
     pub(crate) unknown_policy: Option<String>,
+    /// Those of its namespace. The objects of a run lack the policies of network plugins.
+    pub(crate) undecided_links: Vec<UndecidedLink>,
     /// What does not matter for its use is a hint.
     pub(crate) hides_findings: bool,
     /// `None` also if it only looks like a Redis for development, and a client or the user says what it is for.
@@ -164,6 +168,7 @@ impl Applications {
         applications.for_development =
             set.all.objects.iter().filter_map(|object| object.development().map(|kind| (object.key(), kind))).collect();
         applications.unknown_policies = policies::enforced_in_part(set, roles);
+        applications.undecided_links = policies::undecided_links(set, roles);
         let claims = restore::by_claim(set);
         let restores = roles.redis.iter().filter_map(|redis| Some((redis.server.id.workload.clone(), restore::find(set, redis, &claims)?)));
         Self { restores: restores.collect(), names: Names::of(set.all), ..applications }
@@ -283,6 +288,7 @@ impl Applications {
             cache: hints.iter().flatten().find(|purpose| purpose.kind == Use::Cache).cloned(),
             restore: self.restores.get(key).cloned(),
             unknown_policy: self.unknown_policies.get(&key.namespace).cloned(),
+            undecided_links: self.undecided_links.get(&key.namespace).cloned().unwrap_or_default(),
             hides_findings,
             needs_no_advice: false,
         }

@@ -4,8 +4,9 @@ use crate::manifest::{
     Index, Object, Place, Roles, Workload,
     object::{
         json::{self, list},
-        network_policy::{Decision, Direction, Pod, decide, may_allow_dns, not_evaluated},
+        network_policy::{Decision, Direction, Pod, decide, left_to_plugin, may_allow_dns, not_evaluated},
     },
+    roles::{ContainerId, Server},
 };
 use serde_json::{Map, Value};
 use std::collections::HashMap;
@@ -16,6 +17,20 @@ pub(crate) struct PluginPolicy {
     /// Its kind and name.
     pub(crate) title: String,
     pub(crate) place: Place,
+}
+
+impl PluginPolicy {
+    fn of(policy: &Object) -> Self {
+        Self { title: format!("{} {}", policy.kind(), policy.name()), place: policy.place_of("/spec") }
+    }
+}
+
+/// Two servers that such a policy may keep apart. They may not need each other.
+#[derive(Clone, Debug)]
+pub(crate) struct UndecidedLink {
+    pub(crate) from: ContainerId,
+    pub(crate) to: ContainerId,
+    pub(crate) policy: PluginPolicy,
 }
 
 pub(super) enum Access {
@@ -47,9 +62,7 @@ pub(super) fn access(set: &Index<'_>, client: &Workload<'_>, server: &Workload<'
     }
     match (ingress, decide(set, Direction::Egress, &from, &to, port)) {
         (_, Decision::Denied(policy)) => not_let_out(policy, &format!("Redis at port {port}")),
-        (Decision::LeftToPlugin(policy), _) | (_, Decision::LeftToPlugin(policy)) => {
-            Access::LeftToPlugin(PluginPolicy { title: format!("{} {}", policy.kind(), policy.name()), place: policy.place_of("/spec") })
-        }
+        (Decision::LeftToPlugin(policy), _) | (_, Decision::LeftToPlugin(policy)) => Access::LeftToPlugin(PluginPolicy::of(policy)),
         (Decision::Unknown(why), _) | (_, Decision::Unknown(why)) => Access::Unknown(why),
         (Decision::Open, Decision::Open) => Access::Open,
         _ => Access::Admitted,
@@ -67,6 +80,27 @@ pub(super) fn enforced_in_part(set: &Index<'_>, roles: &Roles) -> HashMap<String
         }
     }
     reasons
+}
+
+/// Those within each namespace.
+pub(super) fn undecided_links(set: &Index<'_>, roles: &Roles) -> HashMap<String, Vec<UndecidedLink>> {
+    let mut links: HashMap<String, Vec<UndecidedLink>> = HashMap::new();
+    if set.plugin_policies.is_empty() {
+        return links;
+    }
+    for to in roles.servers() {
+        let namespace = &to.id.workload.namespace;
+        let near = roles.servers().filter(|from| from.id.workload.namespace == *namespace);
+        links.entry(namespace.clone()).or_default().extend(near.filter_map(|from| undecided_link(set, from, to)));
+    }
+    links
+}
+
+fn undecided_link(set: &Index<'_>, from: &Server, to: &Server) -> Option<UndecidedLink> {
+    let client = Workload::of(set.get(&from.id.workload)?)?;
+    let server = Workload::of(set.get(&to.id.workload)?)?;
+    let policy = PluginPolicy::of(left_to_plugin(set, &client, &server, to.entrance().0)?);
+    Some(UndecidedLink { from: from.id.clone(), to: to.id.clone(), policy })
 }
 
 fn not_let_out(policy: &Object, destination: &str) -> Access {

@@ -21,7 +21,7 @@ pub(crate) struct Index<'s> {
     pub(crate) all: &'s ManifestSet,
     /// Where the files of its places begin, for a repair that reads one.
     pub(crate) root: &'s Root,
-    pub(crate) plugin_policies: Vec<&'s Object>,
+    pub(in crate::manifest) plugin_policies: Vec<&'s Object>,
     positions: HashMap<Key<'s>, usize>,
     /// By kind and namespace.
     kinds: HashMap<(&'s str, &'s str), Vec<&'s Object>>,

@@ -3,7 +3,7 @@
 use crate::{
     manifest::{
         Object, Source,
-        network_policy::{Decision, Direction, Pod, decide, left_to_plugin},
+        network_policy::{Decision, Direction, Pod, decide},
         roles::Server,
     },
     rules::{Facts, Rule, context::Context, draft::Draft, explanation::Explanation},
@@ -43,20 +43,14 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// No run enforces the policy of a network plugin, so none shows that the servers reach each other under it.
 pub(in crate::rules) fn undecided(facts: &Facts<'_>) -> Option<Draft> {
-    if facts.set.plugin_policies.is_empty() {
-        return None;
-    }
-    let (policy, port) = links(facts).into_iter().find_map(|(from, to)| {
-        let port = to.entrance().0;
-        Some((left_to_plugin(facts.set, &facts.workload(from)?, &facts.workload(to)?, port)?, port))
-    })?;
-    let title = format!("{} {}", policy.kind(), policy.name());
-    let why = format!("the servers may not reach each other: the files do not show that {title} admits them at port {port}");
+    let mut open = facts.usage.undecided_links.iter();
+    let policy = &open.find(|link| links(facts).iter().any(|(from, to)| from.id == link.from && to.id == link.to))?.policy;
+    let why = format!("the servers may not reach each other: the files do not show that {} admits them", policy.title);
     let source = Source::StandIn {
         reason: "Only its network plugin enforces that policy.".into(),
         remedy: "Check that the policy admits the replicas and Sentinels. If it does, let a rule name their pods by their labels.".into(),
     };
-    Some(Draft::new(&RULE, facts.warn(why).at(policy.place_of("/spec")).predicted().fails(source)))
+    Some(Draft::new(&RULE, facts.warn(why).at(policy.place.clone()).predicted().fails(source)))
 }
 
 /// Which servers must connect to which.
