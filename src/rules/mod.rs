@@ -78,7 +78,7 @@ struct Rule {
     race: fn(&Facts<'_>) -> Option<Explanation>,
     /// The events at which only a run can show that Redis keeps its data, if this cause is predicted.
     doubts: &'static [Event],
-    /// Changes of a healthy set under which `predict` or `check` fires, and under which it nearly does. See `checks/tests.rs`.
+    /// Changes of a healthy set under which `predict` or `check` fires, and under which it nearly does. See `checks/tests/mod.rs`.
     example: Option<[&'static str; 2]>,
     /// The edits that `fix` tries. Advice takes its cautions and its Helm values from them.
     repair: Option<Repair>,

@@ -3,8 +3,6 @@
 mod group;
 mod outlook;
 #[cfg(test)]
-mod script_tests;
-#[cfg(test)]
 mod tests;
 
 use crate::{

@@ -1,5 +1,7 @@
 //! Each rule of `check` fires on its example and not on its near miss.
 
+mod scripts;
+
 use crate::{
     manifest::{
         Edit, Index, ManifestSet, Roles,
@@ -11,7 +13,7 @@ use crate::{
 use serde_json::{Value, json};
 
 /// A healthy Redis with the changes of an example. `sentinel.conf` makes it three pods with Sentinels, and `more` lists further objects.
-pub(super) fn set(example: &str) -> ManifestSet {
+fn set(example: &str) -> ManifestSet {
     let example = embedded(example).unwrap_or_else(|| panic!("no YAML: {example}"));
     let with = |mut base: Value, part: &str| {
         let fields = base.as_object_mut().expect("a map");
@@ -63,7 +65,7 @@ pub(super) fn set(example: &str) -> ManifestSet {
     ManifestSet::parse(&objects.iter().map(|object| format!("---\n{object}\n")).collect::<String>(), "example.yaml").expect("a set")
 }
 
-pub(super) fn findings(set: &ManifestSet) -> Vec<crate::verdicts::finding::Finding> {
+fn findings(set: &ManifestSet) -> Vec<crate::verdicts::finding::Finding> {
     let applications = Applications::of_set(set);
     check(&Index::of(set), &Roles::of(set), |redis| applications.usage(redis, None, false))
 }

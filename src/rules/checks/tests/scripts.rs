@@ -1,6 +1,6 @@
 //! Rules decide from the commands of a script. Messages, comments, names and digests change nothing.
 
-use super::tests::{findings, set};
+use super::{findings, set};
 use crate::{
     manifest::{Index, ManifestSet, Roles, applications::Applications},
     rules::{Rule, predict},
