@@ -240,6 +240,11 @@ pub enum ConfigError {
 }
 
 impl Config {
+    /// The sections that change what the steps of a system do, as a text to compare.
+    pub(crate) fn read_by_steps(&self, system: &str) -> String {
+        format!("{:?} {:?}", self.systems.start.get(system), self.mcp)
+    }
+
     /// The entry of `accept` for this rule in this file.
     pub(crate) fn acceptance(&self, id: &str, file: &Path) -> Option<&Acceptance> {
         let is_below = |path: &PathBuf| crate::manifest::normal(file).starts_with(crate::manifest::normal(path));

@@ -104,7 +104,7 @@ fn read_by_own_steps(Rendered { subject, set }: &Rendered, version: &Version) ->
     let name = &subject.system.name;
     let files = subject.config.named_files(name).into_iter().filter(|file| file.is_file() && subject.options.trust.admits_path(file));
     let files: BTreeMap<_, _> = files.map(|file| (version.portable(&file).to_owned(), std::fs::read(&file).ok())).collect();
-    digest((set.hashes(), files, subject.config.systems.start.get(name), format!("{:?}", subject.config.mcp)))
+    digest((set.hashes(), files, subject.config.read_by_steps(name)))
 }
 
 impl State {
