@@ -11,6 +11,9 @@ use crate::manifest::{
 use serde_json::{Map, Value};
 use std::collections::HashMap;
 
+/// By default, the nodes of a Cluster talk to each other this far above their port.
+const BUS_OFFSET: u16 = 10_000;
+
 /// A network plugin's own policy that the files do not show to admit a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PluginPolicy {
@@ -82,7 +85,7 @@ pub(super) fn enforced_in_part(set: &Index<'_>, roles: &Roles) -> HashMap<String
     reasons
 }
 
-/// Those within each namespace.
+/// Those that lead into each namespace.
 pub(super) fn undecided_links(set: &Index<'_>, roles: &Roles) -> HashMap<String, Vec<UndecidedLink>> {
     let mut links: HashMap<String, Vec<UndecidedLink>> = HashMap::new();
     if set.plugin_policies.is_empty() {
@@ -90,16 +93,19 @@ pub(super) fn undecided_links(set: &Index<'_>, roles: &Roles) -> HashMap<String,
     }
     for to in roles.servers() {
         let namespace = &to.id.workload.namespace;
-        let near = roles.servers().filter(|from| from.id.workload.namespace == *namespace);
-        links.entry(namespace.clone()).or_default().extend(near.filter_map(|from| undecided_link(set, from, to)));
+        let near = roles.servers().filter(|from| from.id.workload.namespace == *namespace || from.names_as_master(to));
+        let is_cluster = roles.redis.iter().any(|redis| redis.server.id == to.id && redis.is_cluster());
+        links.entry(namespace.clone()).or_default().extend(near.filter_map(|from| undecided_link(set, from, to, is_cluster)));
     }
     links
 }
 
-fn undecided_link(set: &Index<'_>, from: &Server, to: &Server) -> Option<UndecidedLink> {
+fn undecided_link(set: &Index<'_>, from: &Server, to: &Server, is_cluster: bool) -> Option<UndecidedLink> {
     let client = Workload::of(set.get(&from.id.workload)?)?;
     let server = Workload::of(set.get(&to.id.workload)?)?;
-    let policy = PluginPolicy::of(left_to_plugin(set, &client, &server, to.entrance().0)?);
+    let port = to.entrance().0;
+    let bus = port.checked_add(BUS_OFFSET).filter(|_| is_cluster);
+    let policy = PluginPolicy::of([port].into_iter().chain(bus).find_map(|port| left_to_plugin(set, &client, &server, port))?);
     Some(UndecidedLink { from: from.id.clone(), to: to.id.clone(), policy })
 }
 

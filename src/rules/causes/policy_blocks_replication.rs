@@ -61,8 +61,12 @@ fn links<'f>(facts: &'f Facts<'_>) -> Vec<(&'f Server, &'f Server)> {
     if facts.is_replicated() && !follows_another {
         links.push((own, own));
     }
-    let servers = facts.roles.redis.iter().map(|redis| &redis.server);
-    links.extend(servers.filter(|server| server.names_as_master(own)).map(|server| (server, own)));
+    for other in &facts.roles.redis {
+        let follows_by_script = other.replicates && other.server.configured_masters().next().is_none();
+        if other.server.names_as_master(own) || follows_by_script && !facts.redis.replicates {
+            links.push((&other.server, own));
+        }
+    }
     for sentinel in facts.sentinels() {
         links.extend([(&sentinel.server, own), (&sentinel.server, &sentinel.server)]);
     }
