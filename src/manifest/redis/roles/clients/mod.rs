@@ -97,26 +97,28 @@ pub(in crate::manifest) fn may_name_outside_host(set: &Index<'_>, container: &Co
     let environment = set.environment(container);
     let files = set.mounted_files(container);
     let mut hosts = texts(container, &environment, &files).flat_map(|text| address::Address::within(text, false)).flat_map(|one| one.hosts);
-    hosts.any(|(host, _)| is_remote_name(&host) && !is_service(set, &host, container.workload.object.namespace()))
+    hosts.any(|(host, port)| is_remote_name(&host, port) && !is_service(set, &host, container.workload.object.namespace()))
 }
 
 /// In doubt, a word with a dot is a host.
-fn is_remote_name(word: &str) -> bool {
+fn is_remote_name(word: &str, port: Option<u16>) -> bool {
     /// Endings of files, and of the calls in a Lua script.
-    const NO_DOMAINS: [&str; 15] =
-        ["acl", "aof", "call", "conf", "crt", "csv", "json", "key", "log", "lua", "pem", "rdb", "redis", "sh", "txt"];
+    const NO_DOMAINS: [&str; 14] = ["acl", "aof", "call", "conf", "crt", "csv", "json", "key", "log", "lua", "pem", "rdb", "sh", "txt"];
     if let Ok(address) = word.parse::<IpAddr>() {
         return !address.is_loopback() && !address.is_unspecified();
     }
     let Some((_, ending)) = word.trim_end_matches('.').rsplit_once('.') else { return false };
     let follows_variable = word.starts_with(".svc");
-    ending.starts_with(char::is_alphabetic) && !NO_DOMAINS.contains(&ending) && !follows_variable
+    let is_file = port.is_none() && NO_DOMAINS.contains(&ending);
+    ending.starts_with(char::is_alphabetic) && !is_file && !follows_variable
 }
 
 /// Whether it names a Service of the manifests, or one of its pods.
 fn is_service(set: &Index<'_>, host: &str, from: &str) -> bool {
+    // A variable leaves the name of the pod empty.
+    let names_pod = host.split('.').next().is_some_and(|first| first.is_empty() || first.ends_with(char::is_numeric));
     set.all.of_kind("Service").any(|service| {
-        leads_to(host, &ServicePort { key: service.key(), port: 0, headless: true, pointer: String::new(), tls: false }, from)
+        leads_to(host, &ServicePort { key: service.key(), port: 0, headless: names_pod, pointer: String::new(), tls: false }, from)
     })
 }
 
@@ -177,6 +179,8 @@ mod tests {
     #[case("redis-cli -h redis.default.svc.cluster.local PING redis-0.redis:6379", true)]
     #[case("redis-cli -h cache.prod.example --scan | xargs redis-cli -h redis DEL", false)]
     #[case("VERSION=7.2.4; echo bind 0.0.0.0; redis-cli -h redis.${NAMESPACE}.svc.cluster.local PING", true)]
+    #[case("redis-cli -h redis-master.redis FLUSHALL", false)]
+    #[case("redis-cli -u redis://cache.example.sh:6379 FLUSHALL", false)]
     #[case("redis-cli -h redis.prod FLUSHALL", false)]
     #[case("redis-cli -h redis-6.prod.svc.cluster.local FLUSHALL", false)]
     #[case("redis-cli -h redis REPLICAOF 192.0.2.1 6379", false)]
