@@ -11,6 +11,8 @@ const MARK: &str = "redis-conformance-saw:";
 const UNWATCHED: &str = "unwatched";
 /// Runs its arguments, and passes on their output and their exit code. It reports to descriptor 9. 141 is a closed pipe.
 const WATCHER: &str = r#"exec 6>&1; code=$({ { { "$@"; echo $? >&7; } | tee /dev/fd/8 | LC_ALL=C sed -n -E -e "1s/^\$/MARK/p" -e "s/^(.error. |error:.|ERROR,.)?((CODES) )/MARK\2/p" >&9; } 8>&1 | cat >&6; } 7>&1); case $code in 0|141) ;; *) echo "MARK$code" >&9 ;; esac; exit $code"#;
+/// With one of these, `redis-cli` runs until `timeout` stops it.
+const ENDLESS: [&str; 8] = ["MONITOR", "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "--stat", "--latency", "--latency-history", "-r"];
 /// Programs that start `redis-cli`.
 const LAUNCHERS: [&str; 4] = ["env", "kubectl", "timeout", "xargs"];
 /// What a program says on standard error if it could not do its work.
@@ -46,7 +48,7 @@ fn escapes_watcher(script: &str) -> bool {
 fn may_be_of_an_error(script: &str, output: &str) -> bool {
     let is_count_of_error = script.contains("wc ") && ["1", "2"].contains(&output.trim());
     let last_search = script.rsplit('|').next().unwrap_or(script);
-    let awaits_success = words(last_search).any(|word| ["PONG", "OK"].contains(&word)) || script.trim_end().ends_with("done");
+    let awaits_success = words(last_search).any(|word| ["PONG", "OK", "done"].contains(&word));
     has_pipe(script) && !awaits_success && (is_count_of_error || ["", "0"].contains(&output.trim()))
 }
 
@@ -100,7 +102,8 @@ fn problem_of(report: &str, script: &str, code: i32, output: &str) -> Option<Str
     }
     if let Ok(own_code) = report.parse::<i32>() {
         let is_passed_on = own_code == code && !script.contains('|');
-        let is_stopped = script.contains("timeout ") && [124, 143].contains(&own_code);
+        let is_endless = words(script).any(|word| ENDLESS.iter().any(|endless| endless.eq_ignore_ascii_case(word)));
+        let is_stopped = is_endless && script.contains("timeout ") && [124, 143].contains(&own_code);
         if is_passed_on || is_stopped {
             return None;
         }
@@ -137,9 +140,12 @@ mod tests {
     #[case::by_path_without_a_pipe("/usr/bin/redis-cli DBSIZE", "0", "", false)]
     #[case::after_a_loop("until redis-cli PING | grep -q PONG; do :; done; redis-cli KEYS '*' | wc -l", "2", "", true)]
     #[case::only_a_loop("until redis-cli PING | grep -q PONG; do :; done", "", "", false)]
+    #[case::a_loop_with_a_limit("timeout 9 sh -c 'until redis-cli ROLE | grep -q connected; do :; done'", "", "", false)]
+    #[case::timed_out("timeout 2 redis-cli --scan | wc -l", "0", "redis-conformance-saw:124", true)]
+    #[case::stopped_on_purpose("timeout 2 redis-cli MONITOR | grep -c KEYS", "0", "redis-conformance-saw:124", false)]
     #[case::without_tools("redis-cli KEYS '*' | grep tmp", "", "redis-conformance-saw:unwatched", true)]
     #[case::watched("redis-cli KEYS '*' | grep tmp", "", "", false)]
-    fn an_unwatched_pipe_proves_no_absence(
+    fn a_pipe_proves_an_absence_only_if_redis_has_answered(
         #[case] script: &str,
         #[case] output: &str,
         #[case] standard_error: &str,
