@@ -62,7 +62,9 @@ fn links<'f>(facts: &'f Facts<'_>) -> Vec<(&'f Server, &'f Server)> {
         links.push((own, own));
     }
     for other in &facts.roles.redis {
-        let follows_by_script = other.replicates && other.server.configured_masters().next().is_none();
+        // Under Sentinels, or in a StatefulSet, the master is usually one of its own pods.
+        let may_hold_master = !facts.roles.sentinels.is_empty() || other.server.id.workload.kind == "StatefulSet";
+        let follows_by_script = other.replicates && !may_hold_master && other.server.configured_masters().next().is_none();
         if other.server.names_as_master(own) || follows_by_script && !facts.redis.replicates {
             links.push((&other.server, own));
         }
