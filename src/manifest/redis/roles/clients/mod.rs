@@ -5,7 +5,7 @@ pub(in crate::manifest) mod configured;
 pub(in crate::manifest) mod settings;
 
 use super::{ServicePort, environment::Variable, mounted::File};
-use crate::manifest::{Container, Index, ObjectKey, Place, json::list};
+use crate::manifest::{Container, Index, Object, ObjectKey, Place, json::list, object::index};
 use serde_json::Value;
 use std::{
     collections::{HashMap, HashSet},
@@ -48,16 +48,17 @@ impl Services {
     }
 
     fn are_named_in(&self, text: &str) -> bool {
-        let text = text.to_ascii_lowercase();
-        let mut words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
-        words.any(|word| self.names.contains(word.trim_start_matches('-')))
+        words(&text.to_ascii_lowercase()).any(|word| self.names.contains(word))
     }
 
     /// The first one that a name [`leads_to`].
     fn find(&self, host: &str, from: &str) -> Option<&ServicePort> {
         let namespaces = host.split('.').skip(1).take(2).chain([from]).filter_map(|namespace| self.ranked.get(namespace));
         let named = namespaces.flat_map(|services| host.split('.').take(2).filter_map(|name| services.get(name)));
-        named.filter(|(_, service)| leads_to(host, service, from)).min_by_key(|(rank, _)| rank).map(|(_, service)| service)
+        named
+            .filter(|(_, service)| leads_to(host, &service.key, service.headless, from))
+            .min_by_key(|(rank, _)| rank)
+            .map(|(_, service)| service)
     }
 }
 
@@ -92,12 +93,36 @@ pub(super) fn addresses(container: &Container<'_>, environment: &[Variable], fil
     found
 }
 
-/// Whether a container names a domain or an IP address that is no Service of its manifests.
+/// Whether a container names a domain, an IP address or a Service that does not lead to the pods of its manifests.
 pub(in crate::manifest) fn may_name_outside_host(set: &Index<'_>, container: &Container<'_>) -> bool {
     let environment = set.environment(container);
     let files = set.mounted_files(container);
-    let mut hosts = texts(container, &environment, &files).flat_map(|text| address::Address::within(text, false)).flat_map(|one| one.hosts);
-    hosts.any(|(host, port)| is_remote_name(&host, port) && !is_service(set, &host, container.workload.object.namespace()))
+    let from = container.workload.object.namespace();
+    let (inside, outside): (Vec<&Object>, Vec<&Object>) = set.all.of_kind("Service").partition(|service| has_pods(set, service));
+    let mut texts = texts(container, &environment, &files);
+    texts.any(|text| outside.iter().any(|service| mentions(text, service)) || has_other_host(text, &inside, from))
+}
+
+/// An ExternalName Service ignores its selector, and one without a selector has endpoints that can be anywhere.
+fn has_pods<'s>(set: &Index<'s>, service: &'s Object) -> bool {
+    service.str_at("/spec/type") != Some("ExternalName")
+        && set.candidates(service).iter().any(|workload| index::leads_to(service, workload))
+}
+
+/// Whether a text has the name of the Service as a word, or one of the variables that hold its address.
+fn mentions(text: &str, service: &Object) -> bool {
+    let prefix = service.name().to_ascii_uppercase().replace('-', "_");
+    let has_variable = ["_SERVICE_HOST", "_PORT"].iter().any(|ending| text.contains(&format!("{prefix}{ending}")));
+    has_variable || words(text).any(|word| word.eq_ignore_ascii_case(service.name()))
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-').map(|word| word.trim_start_matches('-'))
+}
+
+fn has_other_host(text: &str, services: &[&Object], from: &str) -> bool {
+    let mut hosts = address::Address::within(text, false).flat_map(|address| address.hosts);
+    hosts.any(|(host, port)| is_remote_name(&host, port) && !is_service(services, &host, from))
 }
 
 /// In doubt, a word with a dot is a host.
@@ -113,13 +138,11 @@ fn is_remote_name(word: &str, port: Option<u16>) -> bool {
     ending.starts_with(char::is_alphabetic) && !is_file && !follows_variable
 }
 
-/// Whether it names a Service of the manifests, or one of its pods.
-fn is_service(set: &Index<'_>, host: &str, from: &str) -> bool {
+/// Whether it names one of these Services, or one of its pods.
+fn is_service(services: &[&Object], host: &str, from: &str) -> bool {
     // A variable leaves the name of the pod empty.
     let names_pod = host.split('.').next().is_some_and(|first| first.is_empty() || first.ends_with(char::is_numeric));
-    set.all.of_kind("Service").any(|service| {
-        leads_to(host, &ServicePort { key: service.key(), port: 0, headless: names_pod, pointer: String::new(), tls: false }, from)
-    })
+    services.iter().any(|service| leads_to(host, &service.key(), names_pod, from))
 }
 
 fn texts<'a>(container: &Container<'a>, environment: &'a [Variable], files: &'a [File]) -> impl Iterator<Item = &'a str> {
@@ -138,16 +161,17 @@ impl Address {
 }
 
 /// Whether a name leads to a Service, from a namespace: `redis`, `redis.ns`, `redis.ns.svc.cluster.local`, `redis-0.redis.ns.svc`.
-pub(super) fn leads_to(host: &str, service: &ServicePort, from: &str) -> bool {
+pub(super) fn leads_to(host: &str, service: &ObjectKey, is_headless: bool, from: &str) -> bool {
     let host = host.trim_end_matches('.');
     let host = host.strip_suffix(".cluster.local").unwrap_or(host);
     let host = host.strip_suffix(".svc").unwrap_or(host);
-    let (name, namespace) = (service.key.name.as_str(), service.key.namespace.as_str());
+    let name = service.name.as_str();
+    let namespace = service.namespace.as_str();
     let parts: Vec<&str> = host.split('.').collect();
     match parts.as_slice() {
         [one] => *one == name && from == namespace,
-        [first, second] => (*first == name && *second == namespace) || (service.headless && *second == name && from == namespace),
-        [_, second, third] => service.headless && *second == name && *third == namespace,
+        [first, second] => (*first == name && *second == namespace) || (is_headless && *second == name && from == namespace),
+        [_, second, third] => is_headless && *second == name && *third == namespace,
         _ => false,
     }
 }
@@ -185,11 +209,19 @@ mod tests {
     #[case("redis-cli -h redis-6.prod.svc.cluster.local FLUSHALL", false)]
     #[case("redis-cli -h redis REPLICAOF 192.0.2.1 6379", false)]
     #[case("redis-cli -u redis://old.example:6379 FLUSHALL", false)]
+    #[case::external_name("redis-cli -h managed FLUSHALL", false)]
+    #[case::external_name_in_full("redis-cli -u redis://managed.default.svc:6379 FLUSHALL", false)]
+    #[case::no_selector("redis-cli -h ${HOST:-old-cache} FLUSHALL", false)]
+    #[case::by_its_variable("redis-cli -h $OLD_CACHE_SERVICE_HOST FLUSHALL", false)]
     fn a_job_that_names_an_outside_host_does_not_only_set_redis_up(#[case] script: &str, #[case] sets_up: bool) {
         let yaml = "
 {apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: redis, labels: {app: redis}}, spec: {containers: [{name: c, image: redis}]}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: managed}, spec: {type: ExternalName, externalName: cache.example}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: old-cache}, spec: {ports: [{port: 6379}]}}
 ---
 {apiVersion: batch/v1, kind: Job, metadata: {name: seed}, spec: {template: {spec: {restartPolicy: Never, containers: [
   {name: c, image: redis, env: [{name: REDIS_HOST, value: redis}], command: [sh, -c, 'SCRIPT']}]}}}}";

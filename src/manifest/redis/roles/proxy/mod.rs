@@ -103,8 +103,7 @@ fn names(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, server: &Se
     // `server.services` leaves out the Services of single pods.
     set.selectors("Service", &workload).any(|service| {
         let address = service.str_at("/spec/clusterIP");
-        let port = ServicePort { key: service.key(), port: 0, headless: address == Some("None"), pointer: String::new(), tls: false };
-        (address == Some(upstream.host.as_str()) || clients::leads_to(&upstream.host, &port, proxy.object.namespace()))
-            && index::leads_to(service, &workload)
+        let is_named = clients::leads_to(&upstream.host, &service.key(), address == Some("None"), proxy.object.namespace());
+        (address == Some(upstream.host.as_str()) || is_named) && index::leads_to(service, &workload)
     })
 }
