@@ -9,7 +9,7 @@ use crate::manifest::{
     roles::{ContainerId, Server},
 };
 use serde_json::{Map, Value};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// By default, the nodes of a Cluster talk to each other this far above their port.
 const BUS_OFFSET: u16 = 10_000;
@@ -91,21 +91,41 @@ pub(super) fn undecided_links(set: &Index<'_>, roles: &Roles) -> HashMap<String,
     if set.plugin_policies.is_empty() {
         return links;
     }
+    let followers = followers_by_namespace(roles);
     for to in roles.servers() {
         let namespace = &to.id.workload.namespace;
-        let near = roles.servers().filter(|from| from.id.workload.namespace == *namespace || from.names_as_master(to));
-        let is_cluster = roles.redis.iter().any(|redis| redis.server.id == to.id && redis.is_cluster());
-        links.entry(namespace.clone()).or_default().extend(near.filter_map(|from| undecided_link(set, from, to, is_cluster)));
+        let others = followers.get(namespace.as_str()).into_iter().flatten().copied();
+        let near = others.filter(|from| from.id != to.id).chain([to]);
+        links.entry(namespace.clone()).or_default().extend(near.filter_map(|from| undecided_link(set, from, to)));
     }
     links
 }
 
-fn undecided_link(set: &Index<'_>, from: &Server, to: &Server, is_cluster: bool) -> Option<UndecidedLink> {
+/// The replicas and Sentinels that may connect into each namespace: their own, and one that the name of their master has.
+fn followers_by_namespace(roles: &Roles) -> HashMap<&str, Vec<&Server>> {
+    let replicas = roles.redis.iter().filter(|redis| redis.replicates || redis.server.configured_masters().next().is_some());
+    let mut followers: HashMap<&str, Vec<&Server>> = HashMap::new();
+    for server in replicas.map(|redis| &redis.server).chain(roles.sentinels.iter().map(|sentinel| &sentinel.server)) {
+        let mut namespaces: HashSet<&str> = server.configured_masters().flat_map(|host| host.split('.').skip(1)).collect();
+        namespaces.insert(&server.id.workload.namespace);
+        for namespace in namespaces {
+            followers.entry(namespace).or_default().push(server);
+        }
+    }
+    followers
+}
+
+/// The port at which the nodes of a Cluster talk to each other.
+fn bus_port(server: &Server) -> Option<u16> {
+    let configured = server.config.value("cluster-port").and_then(|port| port.parse::<u16>().ok()).filter(|port| *port != 0);
+    configured.or(server.entrance().0.checked_add(BUS_OFFSET)).filter(|_| server.config.is_on("cluster-enabled", false))
+}
+
+fn undecided_link(set: &Index<'_>, from: &Server, to: &Server) -> Option<UndecidedLink> {
     let client = Workload::of(set.get(&from.id.workload)?)?;
     let server = Workload::of(set.get(&to.id.workload)?)?;
     let port = to.entrance().0;
-    let bus = port.checked_add(BUS_OFFSET).filter(|_| is_cluster);
-    let policy = PluginPolicy::of([port].into_iter().chain(bus).find_map(|port| left_to_plugin(set, &client, &server, port))?);
+    let policy = PluginPolicy::of([port].into_iter().chain(bus_port(to)).find_map(|port| left_to_plugin(set, &client, &server, port))?);
     Some(UndecidedLink { from: from.id.clone(), to: to.id.clone(), policy })
 }
 

@@ -116,3 +116,15 @@ fn gate_does_not_pass_a_narrower_policy_beside_a_cilium_policy() {
     repository.shell("git add -A && git commit -qm base && sed -i s/web/api/ k8s/policy.yaml && git commit -qam change").passes();
     repository.run("gate --base HEAD~1 --event container-killed").is(4, &["CiliumNetworkPolicy"]);
 }
+
+#[rstest::rstest]
+#[case::admitted("7000", false)]
+#[case::only_the_default_is_admitted("16379", true)]
+fn a_cilium_policy_is_asked_about_the_configured_cluster_port(#[case] admitted: &str, #[case] is_open: bool) {
+    let cluster = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: redis}\n\
+        spec: {replicas: 6, serviceName: redis, selector: {matchLabels: {app: redis}}, template: {metadata: {labels: {app: redis}}, \
+        spec: {containers: [{name: redis, image: 'redis:7', args: [--cluster-enabled, 'yes', --cluster-port, '7000']}]}}}\n";
+    let policy = CILIUM.replace("[{}]", &"[{}], toPorts: [{ports: [{port: '6379'}, {port: 'BUS'}]}]".replace("BUS", admitted));
+    let answer = Repository::of(&[("k8s/redis.yaml", cluster), ("k8s/allow.yaml", &policy)]).run("check .");
+    assert_eq!(answer.output.contains("policy-blocks-replication"), is_open, "{}", answer.output);
+}
