@@ -9,6 +9,7 @@ use crate::{
     report::evidence::replacement_for,
     scenario::{
         case::OldManifests,
+        run::JOBS_PER_CORE,
         selection::{Charts, Selection, home::is_checkout},
     },
     systems::BUILT_INS,
@@ -86,7 +87,7 @@ fn jobs(place: &Place) -> u16 {
     match place.target.as_str() {
         // They wait more than they work, and share one disk: the more there are, the likelier a Sentinel waits two seconds for it, and then
         // takes part in no failover for thirty. With 16 for each core that happened now and then.
-        "local" | "docker" => cores.saturating_mul(10).clamp(4, 64),
+        "local" | "docker" => cores.saturating_mul(JOBS_PER_CORE).clamp(4, 64),
         // Others work there too.
         "cluster" => cores.saturating_add(1).clamp(2, 8),
         // Its nodes work on these cores for each pod: two scenarios fill a core, and more of them only wait for each other.

@@ -10,8 +10,9 @@ use std::{
 
 /// How often the number of jobs is adjusted.
 pub(super) const PERIOD: Duration = Duration::from_secs(1);
-/// The jobs for each core with which a run begins, and which it keeps under any load.
-const FIRST_PER_CORE: usize = 10;
+/// The default of `--jobs` for each core. A run that is allowed more begins with these.
+pub(crate) const JOBS_PER_CORE: u16 = 10;
+/// A run keeps these under any load.
 const LEAST_PER_CORE: usize = 5;
 /// Shares of the time spent waiting for a processor.
 const IDLE: f64 = 0.1;
@@ -63,7 +64,7 @@ impl Throttle {
     }
 
     fn for_cores(most: usize, cores: usize) -> Self {
-        Self { jobs: most.min(FIRST_PER_CORE * cores), least: most.min(LEAST_PER_CORE * cores), most, meter: Meter::start() }
+        Self { jobs: most.min(usize::from(JOBS_PER_CORE) * cores), least: most.min(LEAST_PER_CORE * cores), most, meter: Meter::start() }
     }
 
     pub(super) fn update(&mut self) {

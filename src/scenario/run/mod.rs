@@ -38,6 +38,7 @@ pub(crate) use dry_run::dry_run;
 pub(crate) use experiment::{Executor, Experiment, Experiments};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 pub use keeping::{Keeping, Kept};
+pub(crate) use load::JOBS_PER_CORE;
 use load::Throttle;
 pub(crate) use mistakes::Challenge;
 pub(crate) use other_findings::add_other_findings;
