@@ -127,7 +127,8 @@ impl Mutate {
 
         let trials = self.select_mutants(&session, &config);
         let challenges = self.select_mistakes(&session, &config);
-        let run = self.run_experiments(&session, &trials, &challenges);
+        let mut run = self.run_experiments(&session, &trials, &challenges);
+        run.mutation.baseline.exemptions = self.what.selection().exemptions(&session.subjects, &config);
 
         let took = session.finish();
         notes.iter().for_each(|note| print_error(&format!("note: {note}")));
@@ -142,6 +143,7 @@ impl Mutate {
     fn select_mutants(&self, session: &Session, config: &Config) -> Vec<Trial> {
         let selection = self.what.selection();
         let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| selection.takes(mutant.guarantee) && self.takes(mutant));
+        trials.retain(|trial| !is_exempt(config, &trial.system, trial.mutant.guarantee));
         // A team's id may equal that of a built-in guarantee.
         trials.retain(|trial| !config.systems.own.contains_key(&trial.system) || !self.mutants.is_empty());
         trials.retain(|trial| fits_its_manifests(trial, session, !selection.names_given().is_empty()));
@@ -155,7 +157,8 @@ impl Mutate {
         let is_target_in_use = self.what.place.target == "cluster";
         let mut challenges = Vec::new();
         for subject in session.subjects.all.iter().filter(|subject| config.systems.own.contains_key(&subject.system.name)) {
-            let cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| selection.takes(guarantee));
+            let mut cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| selection.takes(guarantee));
+            cases.retain(|case| !is_exempt(config, &subject.system.name, &case.guarantee));
             if cases.is_empty() || mistakes.is_empty() {
                 continue;
             }
@@ -200,6 +203,10 @@ impl Mutate {
             TableFormat::Json => mutation_run_json(run, &self.what.place.target, took, crate::base::build::VERSION),
         }
     }
+}
+
+fn is_exempt(config: &Config, system: &str, guarantee: &str) -> bool {
+    config.systems.exemptions.iter().any(|exemption| exemption.covers(system, guarantee))
 }
 
 /// Whether a mutant is worth trying on the manifests of its trial. Those that the user has named get all that can apply.

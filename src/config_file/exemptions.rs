@@ -23,6 +23,10 @@ impl Exemption {
         Self { system: system.to_owned(), guarantee, reason: words.join(" "), place }
     }
 
+    pub(crate) fn covers(&self, system: &str, guarantee: &str) -> bool {
+        self.system == system && self.guarantee == guarantee
+    }
+
     /// Gives it its file, and refuses it without a reason.
     pub(super) fn resolve(&mut self, file: &Path) -> Result<(), ConfigError> {
         self.place.file = file.to_owned().into();

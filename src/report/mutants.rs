@@ -26,6 +26,7 @@ pub(crate) fn mutation_run_text(run: &MutationRun, took: Duration, style: &Style
     if !run.mistakes.systems.is_empty() && !run.mutation.interrupted && !run.mutation.has_green_baseline() {
         out.push_str(&mistakes::red_baseline(&run.mutation.baseline, &run.mistakes.systems, style));
     }
+    out.push_str(&super::exemptions::text(&run.mutation.baseline.exemptions, style));
     out + &summary(run, took, style)
 }
 
@@ -113,6 +114,9 @@ pub(crate) fn mutation_run_json(run: &MutationRun, target: &str, took: Duration,
     });
     if !general.systems.is_empty() {
         (report["guarantees"], report["mistakes"]) = (mistakes::guarantees_json(general), json!(general.results));
+    }
+    if !mutation.baseline.exemptions.is_empty() {
+        report["exemptions"] = json!(mutation.baseline.exemptions);
     }
     for (index, finding) in findings {
         report["mutants"][*index]["finding"] = json!(finding);

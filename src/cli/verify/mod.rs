@@ -312,7 +312,7 @@ impl Verify {
         let exemptions = self.exemptions(subjects, config);
         let mut possible = Vec::new();
         for case in Case::for_each_redis(cases).await {
-            let is_exempt = exemptions.iter().any(|one| one.system == case.subject.system.name && one.guarantee == case.guarantee);
+            let is_exempt = exemptions.iter().any(|one| one.covers(&case.subject.system.name, &case.guarantee));
             if !is_exempt && !case.lacks_workers().await {
                 possible.push(case);
             }
@@ -326,10 +326,7 @@ impl Verify {
 
     /// The selected guarantees that do not run. In a comparison all run, so that a change cannot exempt what it breaks.
     fn exemptions(&self, subjects: &Subjects, config: &Config) -> Vec<Exemption> {
-        let selection = self.what.selection();
-        let is_tested = |system: &str| subjects.all.iter().any(|subject| subject.system.name == system);
-        let all = config.systems.exemptions.iter().filter(|_| !self.is_comparison());
-        all.filter(|exemption| is_tested(&exemption.system) && selection.takes(&exemption.guarantee)).cloned().collect()
+        if self.is_comparison() { Vec::new() } else { self.what.selection().exemptions(subjects, config) }
     }
 
     /// The arguments that choose some of the scenarios, written for a shell.

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     base::root::Under as _,
-    config_file::Config,
+    config_file::{Config, Exemption},
     manifest::{
         ManifestError,
         inventory::{Candidate, Deployment, Inventory, OnBuildError},
@@ -52,6 +52,13 @@ fn check_exemptions(system: &System, config: &Config) -> Result<(), Problem> {
 }
 
 impl Selection {
+    /// The selected guarantees that the config file exempts.
+    pub(crate) fn exemptions(&self, subjects: &Subjects, config: &Config) -> Vec<Exemption> {
+        let is_tested = |system: &str| subjects.all.iter().any(|subject| subject.system.name == system);
+        let all = config.systems.exemptions.iter();
+        all.filter(|exemption| is_tested(&exemption.system) && self.takes(&exemption.guarantee)).cloned().collect()
+    }
+
     /// # Errors
     /// A problem with a name, a feature or a folder.
     pub(crate) async fn subjects(&self, config: &Config, spare: &Path) -> Result<Subjects, Problem> {

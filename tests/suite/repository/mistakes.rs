@@ -117,3 +117,13 @@ Then another Redis is master within 15 seconds
         "{report:#}"
     );
 }
+
+#[rstest]
+#[case::own("shop: {features: f.feature, manifests: k8s, exempt: {SHOP-1: only a cache}}", "shop")]
+#[case::built_in("mcp: {exempt: {MCP-P5: only a cache}}", "mcp --guarantee MCP-P5 --format json")]
+fn an_exempt_guarantee_is_named_and_not_mutated(#[case] system: &str, #[case] arguments: &str) {
+    let shop = Repository::of(&files(&["k8s/redis.yaml"]));
+    let feature = "Feature: F\n@SHOP-1\nRule: R\nScenario: s\nGiven Redis runs\nThen Redis is ready within 60 seconds\n";
+    shop.write(&[("redis-conformance.yaml", &format!("systems: {{{system}}}")), ("f.feature", feature)]);
+    shop.run(&format!("mutate {arguments}")).is(4, &["only a cache", "nothing ran"]);
+}
