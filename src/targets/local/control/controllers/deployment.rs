@@ -17,6 +17,8 @@ use std::{sync::Arc, time::Duration};
 const SOURCE: &str = "deployment-controller";
 const HASH: &str = "pod-template-hash";
 const REVISION: &str = "/metadata/annotations/deployment.kubernetes.io~1revision";
+/// A kubelet takes about a second to report a new container. Timestamps have whole seconds, so this waits one to two.
+const KUBELET_LAG_SECONDS: i64 = 2;
 
 pub(super) fn reconcile(context: &Context<'_>, deployment: &Value) {
     let sets = context.store.list("ReplicaSet", Some(text(deployment, "/metadata/namespace")));
@@ -63,11 +65,22 @@ fn roll(context: &Context<'_>, deployment: &Value, replicas: i64, limits: Limits
     if size != wanted(new) {
         return resize(context, deployment, new, size);
     }
+    if let Some(lag) = kubelet_lag(context, new).filter(|_| of_old > 0) {
+        context.requeue_after(lag);
+        return;
+    }
     let as_set = |set: &Value| Set { wanted: wanted(set), available: number(set, "/status/availableReplicas").unwrap_or(0) };
     let before: Vec<Set> = old.iter().map(|set| as_set(set)).collect();
     for (set, size) in old.iter().zip(rollout::old_sizes(replicas, limits, as_set(new), &before)) {
         resize(context, deployment, set, size);
     }
+}
+
+/// How much longer a cluster would leave the old pods running. By then a new Redis has loaded a volume that the old one still writes.
+fn kubelet_lag(context: &Context<'_>, new: &Value) -> Option<Duration> {
+    let volumes = new["spec"]["template"]["spec"]["volumes"].as_array()?;
+    volumes.iter().find(|volume| volume["persistentVolumeClaim"].is_object() || volume["hostPath"].is_object())?;
+    pods::of(context.store, new).iter().filter_map(|pod| pods::is_available(pod, KUBELET_LAG_SECONDS).err()).max()
 }
 
 fn create(context: &Context<'_>, deployment: &Value, replicas: i64, old: &[Arc<Value>]) {
