@@ -150,6 +150,7 @@ pub(super) fn details(survival: &Survival) -> Vec<String> {
     restarted
         .chain(forced)
         .chain(in_flight)
+        .chain(survival.doubt().map(|doubt| format!("not proven: {doubt}")))
         .chain(capacity)
         .chain(failovers)
         .chain(rollback)

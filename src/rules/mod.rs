@@ -123,6 +123,8 @@ pub(crate) struct Diagnosis {
     pub(crate) findings: Vec<Finding>,
     /// Why writes were lost or pods did not start.
     pub(crate) causes: Vec<Cause>,
+    /// The id of the finding about a race that can lose writes at this event.
+    pub(crate) race: Option<&'static str>,
 }
 
 /// Gives each symptom a finding, and adds the warnings that need no symptom.
@@ -130,7 +132,14 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
     let (mut drafts, causes) = explain_symptoms(facts, observation, symptoms);
     explain_signs(facts, observation, symptoms, &mut drafts);
     add_risks(facts, observation, &mut drafts);
-    Diagnosis { findings: conclude(facts, drafts, Some(observation)), causes }
+    let findings = conclude(facts, drafts, Some(observation));
+    let mut reported = findings.iter().filter(|finding| !finding.is_hint).filter_map(|finding| Rule::with_id(&finding.id));
+    let race = reported.find(|rule| can_lose_by_race(rule, facts, observation)).map(|rule| rule.id);
+    Diagnosis { findings, causes, race }
+}
+
+fn can_lose_by_race(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> bool {
+    rule.category == Category::DataRisk && (rule.race)(facts).is_some_and(|race| race.event == observation.event)
 }
 
 fn explain_symptoms(facts: &Facts<'_>, observation: &Observation, symptoms: &[Symptom]) -> (Vec<Draft>, Vec<Cause>) {

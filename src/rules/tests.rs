@@ -169,7 +169,7 @@ fn only_wrong_roles_follow_from_sentinels_that_act_alone(
 
 #[test]
 fn an_unexplained_loss_gets_the_cause_of_sentinels_that_act_alone() {
-    let Diagnosis { findings, causes } = beside_a_shared_id(1, &["c"], LOST, &json!({}));
+    let Diagnosis { findings, causes, .. } = beside_a_shared_id(1, &["c"], LOST, &json!({}));
     assert_eq!(ids(&findings), ["sentinels-share-id"]);
     assert!(matches!(&causes[..], [cause] if cause.text.contains("the same id")), "{causes:?}");
 }

@@ -202,6 +202,13 @@ impl Verdict {
         (!events.is_empty()).then(|| format!("{words} {}", events.iter().map(|event| event.name()).collect::<Vec<_>>().join(", ")))
     }
 
+    /// The first doubt, with the events that have it.
+    fn unproven(&self) -> Option<String> {
+        let doubt = self.events().find_map(|(_, survival)| survival.doubt())?;
+        let kept = self.naming("this run kept the writes at", |_, survival| survival.doubt() == Some(doubt))?;
+        Some(format!("{kept}, but {doubt}"))
+    }
+
     /// The exit code where every scenario is about an event.
     fn exit_of_survival(&self, strict: bool) -> Ending {
         use survival::Fate;
@@ -225,6 +232,10 @@ impl Verdict {
         if let Some(reason) = self.naming("not tested: --strict requires", |standing, _| strict && standing == Standing::NotProven) {
             return Ending::new(Exit::Undecided, reason);
         }
+        let unproven = self.unproven();
+        if let Some(unproven) = unproven.as_ref().filter(|_| strict) {
+            return Ending::new(Exit::Undecided, format!("--strict: {unproven}"));
+        }
         let down = self.naming("Redis does not recover from", |_, survival| survival.stays_down());
         let losing = self.events().map(|(_, survival)| survival).filter(|survival| survival.loses_earlier_writes());
         let lost = match losing.clone().map(|survival| survival.event).min() {
@@ -241,12 +252,13 @@ impl Verdict {
                 .naming("the last writes are lost at", |_, survival| survival.lost_in_flight().is_some())
                 .map(|lost| format!("{lost}, which passes because the settings allow it (--max-loss sets a limit)")),
         };
-        let kept = (lost.is_none() && down.is_none() && self.events().next().is_some()).then(|| "no acknowledged write is lost".to_owned());
+        let is_clean = [&lost, &down, &unproven].iter().all(|reason| reason.is_none());
+        let kept = (is_clean && self.events().next().is_some()).then(|| "no acknowledged write is lost".to_owned());
         let untried = self.naming("not tested:", |_, survival| survival.is_untested());
         let workers = self.rows().flat_map(|(_, row)| &row.details.workers).filter_map(|result| result.listens.verdict()).min();
         let workers =
             workers.map(|all| if all { "the tested workers listen again" } else { "a worker depends on the data of Redis" }.to_owned());
-        Ending::new(Exit::Conformant, [kept, lost, down, workers, untried].into_iter().flatten().collect::<Vec<_>>().join("; "))
+        Ending::new(Exit::Conformant, [kept, lost, unproven, down, workers, untried].into_iter().flatten().collect::<Vec<_>>().join("; "))
     }
 
     /// The exit code that these events ask for: a loss fails, and so does an event that was not tried.
@@ -265,7 +277,10 @@ impl Verdict {
             Exit::Conformant | Exit::Undecided | Exit::Violated | Exit::Unusable if !lost.is_empty() => {
                 Ending::new(Exit::Violated, format!("--require: acknowledged writes do not survive {lost}"))
             }
-            Exit::Conformant if !open.is_empty() => Ending::new(Exit::Undecided, format!("--require: not tested: {open}")),
+            Exit::Conformant if !open.is_empty() => {
+                let why = self.unproven().map(|unproven| format!("; {unproven}")).unwrap_or_default();
+                Ending::new(Exit::Undecided, format!("--require: not tested: {open}{why}"))
+            }
             _ => ending,
         }
     }

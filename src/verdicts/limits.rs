@@ -56,6 +56,11 @@ fn loss(survival: &Survival, limit: Duration) -> Measured {
     }
 }
 
+fn unproven(survival: &Survival) -> Option<Finding> {
+    let text = format!("Not proven that {} keeps its writes at {}: {}.", survival.name(), survival.event, survival.doubt()?);
+    Some(survival.finding("limit-not-measured", Severity::Untested, text))
+}
+
 impl Verdict {
     /// Fails the events that exceed their limits. `limits` takes a system and the name of a Redis.
     pub(crate) fn enforce(&mut self, limits: impl Fn(&str, &str) -> Limits) {
@@ -79,6 +84,11 @@ impl Verdict {
                 }
                 if scenario.survival.as_ref().is_some_and(|survival| require.contains(&survival.event) && survival.loses()) {
                     scenario.check("required-event-failed", "require", |_| Measured::Exceeded("acknowledged writes do not survive".into()));
+                }
+                if let Some(survival) = &mut scenario.survival {
+                    let needs_data = require.contains(&survival.event) || max_loss.is_some() || survival.must_keep_data();
+                    let unproven = unproven(survival).filter(|_| needs_data);
+                    survival.details.findings.extend(unproven);
                 }
             }
             let was_tried = |event: Event| tried.iter().flat_map(|scenario| &scenario.survival).any(|survival| survival.event == event);
@@ -126,7 +136,7 @@ impl ScenarioResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::Exit;
+    use crate::verdicts::{Exit, doubt::Doubt};
     use rstest::rstest;
 
     #[rstest]
@@ -140,6 +150,7 @@ mod tests {
     #[case::stalled_but_within(|event: &mut Survival| event.details.stalled = Some("3 s".into()), Exit::Conformant)]
     #[case::not_measured(|event: &mut Survival| event.down_ms = None, Exit::Undecided)]
     #[case::required_but_not_tried(|event: &mut Survival| event.event = Event::Rollout, Exit::Undecided)]
+    #[case::lucky(|event: &mut Survival| event.details.doubt = Some(Doubt::Race), Exit::Undecided)]
     #[case::required(|event: &mut Survival| *event = event.clone().losing_in_flight(None), Exit::Violated)]
     fn limits_decide_the_exit_code(#[case] change: fn(&mut Survival), #[case] exit: Exit) {
         let mut survival = Survival::sample(Event::Failover, Fate::Keeps, None).losing_in_flight(Some("asynchronous replication"));

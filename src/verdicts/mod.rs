@@ -4,6 +4,7 @@ mod answer;
 mod blocked;
 mod cause;
 pub(crate) mod change;
+pub(crate) mod doubt;
 mod exit;
 pub mod finding;
 mod findings;

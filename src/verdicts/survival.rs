@@ -2,6 +2,7 @@
 
 use super::{
     Reported, ScenarioResult, Standing, Verdict,
+    doubt::Doubt,
     finding::{Finding, Severity},
     workers::WorkerResult,
 };
@@ -122,6 +123,8 @@ pub struct Details {
     /// The Redis is in a Compose project for development or tests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) for_development: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) doubt: Option<Doubt>,
     /// Evidence that the machine stalled, so that the times are too long.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stalled: Option<String>,
@@ -280,13 +283,14 @@ impl Verdict {
         all
     }
 
-    /// The worst fate of each of these events, with the Redis that met it; an event that nobody tried was not tried.
+    /// The worst fate of each of these events, with the Redis that met it; an event without a result, or with a doubt, was not tried.
     /// What another shard tries is left to it.
     pub(super) fn required(&self, events: &[Event]) -> Vec<(Event, Fate, String)> {
         let all = self.survivals();
         let fate = |result: &Outcome<'_>| match result.fate {
             _ if result.standing == Standing::Broken => Fate::NotTried,
             _ if result.worst.loses() => Fate::Loses,
+            _ if result.worst.doubt().is_some() => Fate::NotTried,
             fate => fate,
         };
         let worst = |&event: &Event| {
@@ -309,6 +313,7 @@ impl<'v> Survivals<'v> {
                 one.fate,
                 standing,
                 one.stays_down(),
+                one.doubt().is_some(),
                 one.details.faults_left_out.is_some(),
                 one.lost_in_flight().map(|writes| writes.lost),
                 one.down_ms,

@@ -4,10 +4,13 @@ use super::{Round, end::End, load::Throttle};
 use crate::{
     scenario::{
         case::Case,
-        steps::{Circumstance, World, survival::whole_run},
+        steps::{
+            Circumstance, World,
+            survival::whole_run::{self, Writes},
+        },
     },
     survival::Severity,
-    verdicts::{Outcome, ScenarioResult, finding::Finding},
+    verdicts::{Outcome, Qualifier, ScenarioResult, doubt::Doubt, finding::Finding},
 };
 
 /// One run of a case.
@@ -28,6 +31,7 @@ pub(super) struct Attempt {
 struct Earlier {
     /// The result of an attempt that lost writes.
     loss: Option<Box<ScenarioResult>>,
+    has_unread_writes: bool,
     /// What the attempts that were only late have observed.
     warnings: Vec<Finding>,
 }
@@ -37,7 +41,7 @@ pub(super) enum Retry {
     /// The machine stalled or was overloaded. It happens only once.
     WithFewerJobs {
         message: String,
-        has_loss: bool,
+        writes: Writes,
     },
     /// A time limit was exceeded while other scenarios ran.
     Alone {
@@ -55,11 +59,14 @@ impl Attempt {
 
     pub(super) fn next(&self, retry: Retry, result: &ScenarioResult) -> Self {
         let mut next = Self { number: self.number + 1, ..self.clone() };
-        if let Retry::WithFewerJobs { has_loss: true, .. } | Retry::Alone { has_loss: true, .. } = retry {
+        if let Retry::WithFewerJobs { writes: Writes::Lost(_), .. } | Retry::Alone { has_loss: true, .. } = retry {
             next.earlier.loss = Some(Box::new(result.clone()));
         }
         match retry {
-            Retry::WithFewerJobs { message, .. } => next.reason = Some(message),
+            Retry::WithFewerJobs { message, writes } => {
+                next.reason = Some(message);
+                next.earlier.has_unread_writes = writes == Writes::Unread;
+            }
             Retry::Alone { message, .. } => {
                 next.reason = Some(format!("beside other scenarios, {message}; it ran again alone"));
                 next.is_alone = true;
@@ -94,6 +101,9 @@ impl Attempt {
             }
             *result = ScenarioResult { retried: result.retried.take(), ..*earlier };
         }
+        if self.earlier.has_unread_writes && result.outcome == Outcome::Passed {
+            doubt_writes(result);
+        }
         let findings = result.survival.as_mut().map_or(&mut result.findings, |event| &mut event.details.findings);
         for warning in &self.earlier.warnings {
             if !findings.iter().any(|finding| finding.has_cause_of(warning)) {
@@ -117,6 +127,15 @@ impl Attempt {
     }
 }
 
+/// Limits a pass that follows an attempt whose writes are unknown.
+fn doubt_writes(result: &mut ScenarioResult) {
+    let doubt = Doubt::UnreadAttempt;
+    match &mut result.survival {
+        Some(event) => event.details.doubt = Some(doubt),
+        None => result.qualify(vec![Qualifier::NotAsked { member: "Redis in the first attempt".into(), reason: doubt.to_string() }]),
+    }
+}
+
 impl Retry {
     /// For a stall, and for what an overload explains better than the manifests do.
     fn after_load(end: &End, overload: Option<&str>) -> Option<Self> {
@@ -129,20 +148,22 @@ impl Retry {
             Outcome::Broken { message, .. } | Outcome::Failed { message, .. } => format!("{}: {message}", overload?),
             _ => return None,
         };
-        Some(Self::WithFewerJobs { message, has_loss })
+        let writes = if has_loss { Writes::Lost(message.clone()) } else { Writes::Kept };
+        Some(Self::WithFewerJobs { message, writes })
     }
 
     /// Looks for lost writes in an attempt that ended before its steps did so, and names them in its outcome.
     pub(super) async fn with_lost_writes(self, round: &Round<'_>, case: &Case, world: &World, end: &mut End) -> Self {
-        let Self::WithFewerJobs { message, has_loss: false } = self else { return self };
+        let Self::WithFewerJobs { message, writes: Writes::Kept } = self else { return self };
         let limits_loss = |redis: &str| (round.limits)(&case.subject.system.name, redis).max_loss.is_some();
-        let loss = whole_run::lost_writes(world, limits_loss).await;
-        if let Some(loss) = loss.as_ref().filter(|loss| !message.contains(*loss))
+        let writes = whole_run::check_writes(world, limits_loss).await;
+        if let Writes::Lost(loss) = &writes
+            && !message.contains(loss.as_str())
             && let Outcome::Broken { message: seen, .. } | Outcome::Failed { message: seen, .. } = &mut end.outcome
         {
             *seen = format!("{seen}; {loss}");
         }
-        Self::WithFewerJobs { message, has_loss: loss.is_some() }
+        Self::WithFewerJobs { message, writes }
     }
 
     pub(super) fn after_late_step(end: &End) -> Option<Self> {
@@ -174,7 +195,7 @@ mod tests {
     use crate::{
         scenario::steps::Failure,
         verdicts::{
-            Verdict,
+            Exit, Verdict,
             survival::{Event, Fate, Survival},
         },
     };
@@ -208,6 +229,18 @@ mod tests {
         let mut repeated = result(Fate::Keeps, 700);
         Attempt::first(0).next(retry, &without_verdict()).keep_what_was_seen_earlier(&mut repeated);
         assert_eq!(repeated.outcome == Outcome::Passed, !has_loss);
+    }
+
+    #[test]
+    fn a_repetition_after_unread_writes_holds_in_part_and_meets_no_requirement() {
+        let attempt = Attempt::first(0).next(Retry::WithFewerJobs { message: String::new(), writes: Writes::Unread }, &without_verdict());
+        let mut scenario = ScenarioResult { survival: None, ..result(Fate::Keeps, 700) };
+        attempt.keep_what_was_seen_earlier(&mut scenario);
+        assert_eq!(scenario.not_asked().count(), 1);
+
+        let mut verdict = Verdict::of_events([Survival::sample(Event::PodDeleted, Fate::Keeps, None)]);
+        attempt.keep_what_was_seen_earlier(&mut verdict.scenarios[0]);
+        assert_eq!(verdict.exit_with(false, &[Event::PodDeleted]).exit, Exit::Undecided);
     }
 
     #[test]

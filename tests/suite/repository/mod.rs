@@ -19,6 +19,7 @@ mod mistakes;
 mod own_features;
 mod own_systems;
 mod procedures;
+mod races;
 mod secrets;
 mod start;
 mod supplied;

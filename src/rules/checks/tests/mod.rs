@@ -390,5 +390,7 @@ fn a_run_without_a_symptom_refutes_no_race(#[case] id: &str, #[case] example: &s
     let roles = Roles::of(&set);
     let facts = crate::rules::Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
     let observation = serde_json::from_value(json!({"event": event})).expect("an observation");
-    assert_eq!(crate::rules::diagnose(&facts, &observation, &[]).findings.iter().any(|finding| finding.id == id), is_kept);
+    let diagnosis = crate::rules::diagnose(&facts, &observation, &[]);
+    assert_eq!(diagnosis.findings.iter().any(|finding| finding.id == id), is_kept);
+    assert_eq!(diagnosis.race, is_kept.then_some(id));
 }

@@ -20,6 +20,7 @@ use crate::{
     targets::Refusal,
     verdicts::{
         Outcome, ScenarioResult,
+        doubt::Doubt,
         finding::Finding,
         survival::{Cause, Details, Survival},
     },
@@ -134,7 +135,7 @@ pub(in crate::scenario::steps) async fn observed_findings(world: &mut World) -> 
 /// Completes the observation and judges it. Fails with the worst findings.
 pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> Step {
     let (observation, checked) = finish(world, run).await?;
-    let rules::Diagnosis { findings, causes } = world.diagnose(&run.plan, &observation, &checked.symptoms).await;
+    let rules::Diagnosis { findings, causes, race } = world.diagnose(&run.plan, &observation, &checked.symptoms).await;
     let worst = findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Warning);
     let decisive = || findings.iter().filter(|finding| finding.severity == worst);
     let seen = checked.symptoms.iter().find(|symptom| symptom.severity == worst).map(|symptom| symptom.text.as_str());
@@ -175,6 +176,7 @@ pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> S
             restarted: observation.upgrade.as_ref().map(|upgrade| upgrade.restarted.clone()).unwrap_or_default(),
             clients: Some(observation.route.to_string()).filter(|route| !route.is_empty()),
             capacity: observation.capacity.clone().filter(|_| observation.skipped.is_none()),
+            doubt: race.filter(|_| fate <= Fate::Waits).map(|_| Doubt::Race),
             stalled: observation.stall.clone(),
             connections: observation.connections.clone(),
             purpose: run.plan.usage.purpose.clone(),

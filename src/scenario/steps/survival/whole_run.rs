@@ -1,12 +1,13 @@
 //! Judges all that a scenario has observed by the checks and rules of `verify PATH`, whatever its steps asked for.
 
 use crate::{
+    base::assumption::Assumption,
     rules,
     scenario::steps::{Step, World, survival::judge},
     survival::{
         Event, Severity,
         check::check,
-        observation::Observation,
+        observation::{Observation, Shard},
         result::{Symptom, SymptomKind},
         run::Plan,
     },
@@ -14,7 +15,7 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// Completes the observation, and returns what it proves to be wrong. These are warnings: no step has failed by them.
+/// Completes the observation, and returns what it proves or cannot refute. These are warnings: no step has failed by them.
 pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
     // The last step of such a scenario is this judgement.
     let is_judged = world.stage.case.tagged_event().is_some();
@@ -34,8 +35,12 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
     let (applications, config) = (world.stage.applications()?, &run.plan.config);
     let stated = world.stage.stated_use.or_else(|| config.stated_use(&run.plan.redis.server.id.workload));
     let plan = Plan { usage: Arc::new(applications.usage(&run.plan.redis, stated, !config.all_findings)), ..run.plan.clone() };
-    let mut findings = world.diagnose(&plan, &observation, &symptoms).await.findings;
-    findings.retain(|finding| is_proven(finding, observation.stall.is_some()));
+    let rules::Diagnosis { mut findings, race, .. } = world.diagnose(&plan, &observation, &symptoms).await;
+    let race = race.filter(|_| !allows_loss && observation.shards.iter().any(has_writes));
+    if let Some(id) = race {
+        world.stage.assumed.add(Assumption::not_asked(format!("the other order of the race {id}"), "can lose writes"));
+    }
+    findings.retain(|finding| is_proven(finding, observation.stall.is_some()) || race == Some(finding.id.as_str()));
     // A variant overrides settings on purpose.
     let written = world.stage.written()?.hashes();
     if world.stage.case.subject.manifests().await.is_ok_and(|own| own.hashes() != written) {
@@ -44,23 +49,47 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
     Ok(findings.into_iter().map(|finding| Finding { severity: Severity::Warning, events: Vec::new(), ..finding }).collect())
 }
 
-/// The writes that a scenario has lost which ended early. If `limits_loss` holds for the name of its Redis, a loss that the
-/// settings allow counts too.
-pub(crate) async fn lost_writes(world: &World, limits_loss: impl Fn(&str) -> bool) -> Option<String> {
-    let run = world.engine.run.as_ref()?;
-    if world.grounds.allows_loss || world.grounds.data_was_deleted {
-        return None;
-    }
-    // An event has read its writes back itself.
-    if world.stage.case.tagged_event().is_none()
-        && let Err(error) = Box::pin(run.conclude(true)).await
-    {
-        tracing::debug!(%error, "the writes cannot be read back, so only the losses that the steps saw are known");
-    }
-    let symptoms = symptoms_of(&mut run.observation.borrow().clone(), false);
+/// What became of the writes of a scenario that ended early.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Writes {
+    Kept,
+    Lost(String),
+    /// They could not be read back after a fault.
+    Unread,
+}
+
+/// If `limits_loss` holds for the name of its Redis, a loss that the settings allow counts too.
+pub(crate) async fn check_writes(world: &World, limits_loss: impl Fn(&str) -> bool) -> Writes {
+    let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
+    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults() && !allows_loss) else { return Writes::Kept };
     let is_strict = limits_loss(&run.plan.redis.server.id.workload.to_string());
-    let mut losses = symptoms.into_iter().filter(|symptom| symptom.kind.is_loss());
-    losses.find(|loss| is_strict || loss.severity == Severity::Error).map(|loss| loss.text)
+    let observed = || writes_of(run.observation.borrow().clone(), is_strict);
+    let so_far = observed();
+    // An event reads its writes back itself, and a second reading would replace a loss that is known.
+    if world.stage.case.tagged_event().is_some() || matches!(so_far, Writes::Lost(_)) {
+        return so_far;
+    }
+    let concluded = Box::pin(run.conclude(true)).await;
+    match (observed(), concluded) {
+        (Writes::Kept | Writes::Unread, Err(error)) => {
+            tracing::debug!(%error, "the writes cannot be read back");
+            Writes::Unread
+        }
+        (writes, _) => writes,
+    }
+}
+
+fn writes_of(mut observation: Observation, is_strict: bool) -> Writes {
+    let mut losses = symptoms_of(&mut observation, false).into_iter().filter(|symptom| symptom.kind.is_loss());
+    match losses.find(|loss| is_strict || loss.severity == Severity::Error) {
+        Some(loss) => Writes::Lost(loss.text),
+        None if observation.shards.iter().any(|shard| has_writes(shard) && shard.read_back.is_none()) => Writes::Unread,
+        None => Writes::Kept,
+    }
+}
+
+fn has_writes(shard: &Shard) -> bool {
+    shard.acknowledged > 0 || !shard.writes.is_empty()
 }
 
 fn symptoms_of(observation: &mut Observation, allows_loss: bool) -> Vec<Symptom> {
@@ -99,6 +128,29 @@ mod tests {
     #[case::no_loss(SymptomKind::ReadOnlyService { sample: 0 }, Severity::Warning, true, false)]
     fn only_an_allowed_loss_is_clean(#[case] kind: SymptomKind, #[case] severity: Severity, #[case] by_step: bool, #[case] clean: bool) {
         assert_eq!(is_allowed_loss(&Symptom { kind, severity, text: String::new() }, by_step), clean);
+    }
+
+    fn recorded(name: &str) -> Observation {
+        let json = std::fs::read(format!("fixtures/survival/observations/{name}.json")).expect("recorded");
+        serde_json::from_slice(&json).expect("an observation")
+    }
+
+    #[rstest]
+    #[case::kept("control-single.pod-deleted", true, false)]
+    #[case::promised("init-deletes-snapshot.pod-deleted", false, true)]
+    #[case::not_promised("same-reason.node-rebooted", false, false)]
+    #[case::limited("same-reason.node-rebooted", true, true)]
+    fn a_stall_hides_no_loss(#[case] name: &str, #[case] is_strict: bool, #[case] is_lost: bool) {
+        let writes = writes_of(Observation { stall: Some("3 s".into()), ..recorded(name) }, is_strict);
+        assert_eq!(matches!(writes, Writes::Lost(_)), is_lost);
+        assert_ne!(writes, Writes::Unread);
+    }
+
+    #[test]
+    fn writes_that_were_not_read_back_are_not_kept() {
+        let mut observation = recorded("control-single.pod-deleted");
+        observation.shards[0].read_back = None;
+        assert_eq!(writes_of(observation, false), Writes::Unread);
     }
 
     #[test]
