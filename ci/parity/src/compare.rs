@@ -2,7 +2,7 @@
 
 use crate::{
     reasons::Reason,
-    report::{Entry, Half, Outcome, Report, Target},
+    report::{Entry, Outcome, Part, Report, Target},
 };
 use anyhow::{Result, ensure};
 
@@ -12,8 +12,8 @@ pub(crate) const ONLY_THERE_AT_MOST: usize = 10;
 /// What came of all pairs.
 #[derive(Debug)]
 pub(crate) struct Comparison<'a> {
-    /// The halves that were compared.
-    pub(crate) halves: Vec<Half>,
+    /// The parts that were compared.
+    pub(crate) parts: Vec<Part>,
     /// In the order of the local run, and then what only kind's has.
     pub(crate) pairs: Vec<Pair<'a>>,
     /// Reasons that no difference has any more.
@@ -23,7 +23,7 @@ pub(crate) struct Comparison<'a> {
 /// A scenario or a mutant on both targets; at least one of them has it.
 #[derive(Debug)]
 pub(crate) struct Pair<'a> {
-    pub(crate) half: Half,
+    pub(crate) part: Part,
     pub(crate) local: Option<&'a Entry>,
     pub(crate) kind: Option<&'a Entry>,
     pub(crate) judgement: Judgement<'a>,
@@ -49,8 +49,8 @@ pub(crate) enum Judgement<'a> {
 }
 
 impl<'a> Pair<'a> {
-    fn of(half: Half, local: Option<&'a Entry>, kind: Option<&'a Entry>, reasons: &'a [Reason]) -> Self {
-        let mut pair = Self { half, local, kind, judgement: Judgement::Same };
+    fn of(part: Part, local: Option<&'a Entry>, kind: Option<&'a Entry>, reasons: &'a [Reason]) -> Self {
+        let mut pair = Self { part, local, kind, judgement: Judgement::Same };
         let [here, there] = pair.outcomes();
         let lacking = |entry: Option<&'a Entry>| entry.map_or("", |entry| entry.capability.as_str());
         pair.judgement = if here == there && here != Outcome::Broken {
@@ -89,7 +89,7 @@ impl<'a> Pair<'a> {
     }
 
     fn is_named_by(&self, reason: &Reason) -> bool {
-        reason.half == self.half && reason.guarantee == self.guarantee() && reason.name == self.name()
+        reason.part == self.part && reason.guarantee == self.guarantee() && reason.name == self.name()
     }
 
     fn is_explained_by(&self, reason: &Reason) -> bool {
@@ -103,25 +103,25 @@ impl<'a> Comparison<'a> {
     /// # Errors
     /// There is nothing to compare.
     pub(crate) fn of(reports: &'a [[Report; 2]], reasons: &'a [Reason]) -> Result<Self> {
-        let mut halves = Vec::new();
+        let mut parts = Vec::new();
         let mut pairs: Vec<Pair<'a>> = Vec::new();
         for [local, kind] in reports {
-            let half = local.half;
+            let part = local.part;
             ensure!(
-                half == kind.half && local.target == Target::Local && kind.target != Target::Local,
+                part == kind.part && local.target == Target::Local && kind.target != Target::Local,
                 "these are no two reports of the same on local and elsewhere"
             );
-            ensure!(!local.entries.is_empty() || !kind.entries.is_empty(), "neither report has {half}");
-            halves.push(half);
+            ensure!(!local.entries.is_empty() || !kind.entries.is_empty(), "neither report has {part}");
+            parts.push(part);
             let of_kind = |wanted: &Entry| kind.entries.iter().find(|entry| entry.is_same_as(wanted));
-            pairs.extend(local.entries.iter().map(|entry| Pair::of(half, Some(entry), of_kind(entry), reasons)));
+            pairs.extend(local.entries.iter().map(|entry| Pair::of(part, Some(entry), of_kind(entry), reasons)));
             let only_kinds = kind.entries.iter().filter(|entry| !local.entries.iter().any(|known| known.is_same_as(entry)));
-            pairs.extend(only_kinds.map(|entry| Pair::of(half, None, Some(entry), reasons)));
+            pairs.extend(only_kinds.map(|entry| Pair::of(part, None, Some(entry), reasons)));
         }
         let is_used =
             |reason: &Reason| pairs.iter().any(|pair| matches!(pair.judgement, Judgement::Differs(_)) && pair.is_explained_by(reason));
-        let stale = reasons.iter().filter(|reason| halves.contains(&reason.half) && !is_used(reason)).collect();
-        Ok(Self { halves, pairs, stale })
+        let stale = reasons.iter().filter(|reason| parts.contains(&reason.part) && !is_used(reason)).collect();
+        Ok(Self { parts, pairs, stale })
     }
 
     /// What those two outcomes are of which a stale reason speaks, if both reports or one of them still has it.
@@ -175,12 +175,12 @@ mod tests {
     use serde_json::{Value, json};
 
     fn scenarios(local: &[(&str, Value)], kind: &[(&str, Value)]) -> [Report; 2] {
-        let report = |target: Target, scenarios| Report::of(&verified(&target.to_string(), scenarios), Half::Scenarios, target);
+        let report = |target: Target, scenarios| Report::of(&verified(&target.to_string(), scenarios), Part::Scenarios, target);
         [report(Target::Local, local), report(Target::Kind, kind)].map(|report| report.expect("a report"))
     }
 
     fn mutants(local: &[(&str, Value)], kind: &[(&str, Value)]) -> [Report; 2] {
-        let report = |target: Target, mutants| Report::of(&mutated(&target.to_string(), mutants), Half::Mutants, target);
+        let report = |target: Target, mutants| Report::of(&mutated(&target.to_string(), mutants), Part::Mutants, target);
         [report(Target::Local, local), report(Target::Kind, kind)].map(|report| report.expect("a report"))
     }
 

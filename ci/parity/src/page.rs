@@ -2,7 +2,8 @@
 
 use crate::{
     compare::{Comparison, Judgement, ONLY_THERE_AT_MOST, Pair},
-    report::{Half, Outcome, Report},
+    reasons::Reason,
+    report::{Outcome, Part, Report},
 };
 use std::fmt::Write as _;
 
@@ -13,13 +14,11 @@ pub(crate) fn page(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> Stri
     page += "\n### Differences\n\n";
     page += &table(
         "| guarantee | scenario or mutant | outcome here | outcome there | reason |\n|---|---|---|---|---|\n",
-        comparison.differing().map(|differing| (differing, "")).chain(docker.differing().map(|differing| (differing, " in Docker"))).map(
-            |((pair, reason), place)| {
-                let [here, there] = pair.outcomes();
-                let reason = reason.map_or("**unexplained**".to_owned(), |reason| reason.words.replace('|', "\\|"));
-                format!("| {} | {} | {here} | {there}{place} | {reason} |", pair.guarantee(), subject(pair))
-            },
-        ),
+        comparison
+            .differing()
+            .map(|differing| (differing, ""))
+            .chain(docker.differing().map(|differing| (differing, " in Docker")))
+            .map(|((pair, reason), place)| difference(pair, reason, place)),
     );
     let _ = write!(page, "\n### Only there\n\nWhat kind shows and local cannot; at most {ONLY_THERE_AT_MOST} rows.\n\n");
     page += &table(
@@ -38,13 +37,28 @@ pub(crate) fn page(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> Stri
         );
     }
     page += "\n### The same\n\n";
-    let columns = comparison.halves.iter().map(|half| match half {
-        Half::Scenarios => (" scenarios |", "---|"),
-        Half::Mutants => (" mutants | killed there by another step |", "---|---|"),
+    let columns = comparison.parts.iter().map(|part| match part {
+        Part::Scenarios | Part::Deployments => (" scenarios |", "---|"),
+        Part::Mutants => (" mutants | killed there by another step |", "---|---|"),
     });
     let (names, rules): (String, String) = columns.unzip();
     page += &table(&format!("| guarantee |{names}\n|---|{rules}\n"), guarantees(comparison));
     page
+}
+
+/// The section on deployments: what is the same for each, and the differences.
+pub(crate) fn deployments(comparison: &Comparison<'_>) -> String {
+    let same = table("| deployment | the same on both targets |\n|---|---|\n", guarantees(comparison));
+    let rows = comparison.differing().map(|(pair, reason)| difference(pair, reason, ""));
+    let differences = table("| deployment | verdict | here | there | reason |\n|---|---|---|---|---|\n", rows);
+    let legend = "Compared are the exit code (`passed`, `failed`), the fate at each event of `ci/parity/deployments.tsv`, and each finding with its severity (`found`).";
+    format!("\n{legend}\n\n{same}\n### Differences\n\n{differences}")
+}
+
+fn difference(pair: &Pair<'_>, reason: Option<&Reason>, place: &str) -> String {
+    let [here, there] = pair.outcomes();
+    let reason = reason.map_or("**unexplained**".to_owned(), |reason| reason.words.replace('|', "\\|"));
+    format!("| {} | {} | {here} | {there}{place} | {reason} |", pair.guarantee(), subject(pair))
 }
 
 /// Rows under their head, or that there are none.
@@ -58,9 +72,9 @@ fn one_sided(pair: &Pair<'_>, outcome: Outcome, lacking: &str) -> String {
 }
 
 fn subject(pair: &Pair<'_>) -> String {
-    match pair.half {
-        Half::Scenarios => plain(pair.name()),
-        Half::Mutants => format!("mutant `{}`", pair.name().replace('|', "\\|")),
+    match pair.part {
+        Part::Scenarios | Part::Deployments => plain(pair.name()),
+        Part::Mutants => format!("mutant `{}`", pair.name().replace('|', "\\|")),
     }
 }
 
@@ -76,16 +90,16 @@ fn counts(comparison: &Comparison<'_>, docker: &Comparison<'_>) -> String {
     ];
     let mut text = String::from("| |");
     let columns =
-        || comparison.halves.iter().map(|half| (comparison, half, "")).chain(docker.halves.iter().map(|half| (docker, half, " in Docker")));
-    for (_, half, place) in columns() {
-        let _ = write!(text, " {half}{place} |");
+        || comparison.parts.iter().map(|part| (comparison, part, "")).chain(docker.parts.iter().map(|part| (docker, part, " in Docker")));
+    for (_, part, place) in columns() {
+        let _ = write!(text, " {part}{place} |");
     }
     text += "\n|---|";
     text += &"---:|".repeat(columns().count());
     for (standing, is_counted) in standings {
         let _ = write!(text, "\n| {standing} |");
-        for (comparison, half, _) in columns() {
-            let count = comparison.pairs.iter().filter(|pair| pair.half == *half && is_counted(&pair.judgement)).count();
+        for (comparison, part, _) in columns() {
+            let count = comparison.pairs.iter().filter(|pair| pair.part == *part && is_counted(&pair.judgement)).count();
             let _ = write!(text, " {count} |");
         }
     }
@@ -103,13 +117,13 @@ fn guarantees(comparison: &Comparison<'_>) -> impl Iterator<Item = String> {
     }
     ids.retain(|id| comparison.same().any(|pair| pair.guarantee() == *id));
     ids.into_iter().map(|id| {
-        let of = |half| comparison.same().filter(move |pair| pair.half == half && pair.guarantee() == id);
-        let killers = of(Half::Mutants).filter_map(|pair| pair.killers().map(|steps| (pair, steps)));
+        let of = |part| comparison.same().filter(move |pair| pair.part == part && pair.guarantee() == id);
+        let killers = of(Part::Mutants).filter_map(|pair| pair.killers().map(|steps| (pair, steps)));
         let killers: Vec<String> =
             killers.map(|(pair, [here, there])| format!("{}: “{}” here, “{}” there", subject(pair), plain(here), plain(there))).collect();
-        let cells = comparison.halves.iter().map(|&half| match half {
-            Half::Scenarios => format!(" {} |", outcomes(of(half))),
-            Half::Mutants => format!(" {} | {} |", outcomes(of(half)), killers.join("; ")),
+        let cells = comparison.parts.iter().map(|&part| match part {
+            Part::Scenarios | Part::Deployments => format!(" {} |", outcomes(of(part))),
+            Part::Mutants => format!(" {} | {} |", outcomes(of(part)), killers.join("; ")),
         });
         format!("| {id} |{}", cells.collect::<String>())
     })
@@ -176,7 +190,7 @@ pub(crate) fn lines(comparison: &Comparison<'_>, reports: &[[Report; 2]]) -> Str
             text,
             "stale: line {} of the reasons explains {} {} “{}”, {here} here, {there} there: {now}",
             reason.line,
-            reason.half.word(),
+            reason.part.word(),
             reason.guarantee,
             reason.name
         );
@@ -186,7 +200,7 @@ pub(crate) fn lines(comparison: &Comparison<'_>, reports: &[[Report; 2]]) -> Str
         let _ = writeln!(text, "too many: {only_there} are only there, and {ONLY_THERE_AT_MOST} may be");
     }
     for report in reports.iter().flatten() {
-        let _ = writeln!(text, "wall time: {} on {}: {:.1} s", report.half, report.target, report.took.as_secs_f64());
+        let _ = writeln!(text, "wall time: {} on {}: {:.1} s", report.part, report.target, report.took.as_secs_f64());
     }
     let _ = writeln!(
         text,
@@ -201,7 +215,7 @@ pub(crate) fn lines(comparison: &Comparison<'_>, reports: &[[Report; 2]]) -> Str
 }
 
 fn named(pair: &Pair<'_>) -> String {
-    format!("{} {} “{}”", pair.half.word(), pair.guarantee(), pair.name())
+    format!("{} {} “{}”", pair.part.word(), pair.guarantee(), pair.name())
 }
 
 #[cfg(test)]
@@ -216,8 +230,8 @@ mod tests {
     };
     use serde_json::Value;
 
-    fn report(value: &Value, half: Half, target: Target) -> Report {
-        Report::of(value, half, target).expect("a report")
+    fn report(value: &Value, part: Part, target: Target) -> Report {
+        Report::of(value, part, target).expect("a report")
     }
 
     fn example() -> [[Report; 2]; 2] {
@@ -227,19 +241,19 @@ mod tests {
         let mutants_kind = [("m", killed("And y")), ("n", killed("Then x"))];
         [
             [
-                report(&verified("local", &local), Half::Scenarios, Target::Local),
-                report(&verified("kind", &kind), Half::Scenarios, Target::Kind),
+                report(&verified("local", &local), Part::Scenarios, Target::Local),
+                report(&verified("kind", &kind), Part::Scenarios, Target::Kind),
             ],
             [
-                report(&mutated("local", &mutants_local), Half::Mutants, Target::Local),
-                report(&mutated("kind", &mutants_kind), Half::Mutants, Target::Kind),
+                report(&mutated("local", &mutants_local), Part::Mutants, Target::Local),
+                report(&mutated("kind", &mutants_kind), Part::Mutants, Target::Kind),
             ],
         ]
     }
 
     fn docker() -> [Report; 2] {
         let [local, docker] = [("local", Target::Local, passed()), ("docker", Target::Docker, failed())]
-            .map(|(name, target, outcome)| report(&verified(name, &[("a", passed()), ("e", outcome)]), Half::Scenarios, target));
+            .map(|(name, target, outcome)| report(&verified(name, &[("a", passed()), ("e", outcome)]), Part::Scenarios, target));
         [local, docker]
     }
 
@@ -299,7 +313,7 @@ What local shows and another target cannot.
     #[test]
     fn what_docker_lacks_is_named() {
         let reports = [[("local", Target::Local, passed()), ("docker", Target::Docker, unsupported("memory-limit"))]
-            .map(|(name, target, outcome)| report(&verified(name, &[("a", outcome)]), Half::Scenarios, target))];
+            .map(|(name, target, outcome)| report(&verified(name, &[("a", outcome)]), Part::Scenarios, target))];
         let docker = Comparison::of(&reports, &[]).expect("a comparison");
         let page = page(&Comparison::of(&[], &[]).expect("none"), &docker);
         assert!(page.contains("what Docker lacks |\n|---|---|---|---|\n| A-1 | a | passed | memory-limit |"), "{page}");

@@ -1,5 +1,6 @@
 //! The JSON reports of `verify` and `mutate`, as far as targets are compared by them; what cannot be compared is an error.
 
+use crate::deployment;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 use std::{collections::BTreeMap, fmt, fs, path::Path, str::FromStr, time::Duration};
@@ -9,11 +10,12 @@ const SCHEMA: u64 = 1;
 /// The exit code of a run that met a bug of ours: what it says is worth nothing.
 const BUG: u64 = 70;
 
-/// What is compared: scenarios by `verify`, mutants by `mutate`.
+/// What is compared: scenarios by `verify`, mutants by `mutate`, deployments by `verify PATH`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Half {
+pub(crate) enum Part {
     Scenarios,
     Mutants,
+    Deployments,
 }
 
 /// Where something ran.
@@ -35,30 +37,42 @@ pub(crate) enum Outcome {
     Survived,
     Stillborn,
     Undecided,
+    Keeps,
+    Waits,
+    Loses,
+    NeverStarts,
+    NotTried,
+    Found,
     Broken,
     Missing,
 }
 
-/// Every outcome with the word of reports and reasons; it is a scenario's, a mutant's, or both's.
-const WORDS: &[(Outcome, &str, &[Half])] = &[
-    (Outcome::Passed, "passed", &[Half::Scenarios]),
-    (Outcome::Failed, "failed", &[Half::Scenarios]),
-    (Outcome::Unsupported, "unsupported", &[Half::Scenarios]),
-    (Outcome::Skipped, "skipped", &[Half::Scenarios]),
-    (Outcome::Killed, "killed", &[Half::Mutants]),
-    (Outcome::Survived, "survived", &[Half::Mutants]),
-    (Outcome::Stillborn, "stillborn", &[Half::Mutants]),
-    (Outcome::Undecided, "undecided", &[Half::Mutants]),
-    (Outcome::Broken, "broken", &[Half::Scenarios, Half::Mutants]),
-    (Outcome::Missing, MISSING, &[Half::Scenarios, Half::Mutants]),
+/// Every outcome with the word of reports and reasons, and the parts that have it.
+const WORDS: &[(Outcome, &str, &[Part])] = &[
+    (Outcome::Passed, "passed", &[Part::Scenarios, Part::Deployments]),
+    (Outcome::Failed, "failed", &[Part::Scenarios, Part::Deployments]),
+    (Outcome::Unsupported, "unsupported", &[Part::Scenarios]),
+    (Outcome::Skipped, "skipped", &[Part::Scenarios]),
+    (Outcome::Killed, "killed", &[Part::Mutants]),
+    (Outcome::Survived, "survived", &[Part::Mutants]),
+    (Outcome::Stillborn, "stillborn", &[Part::Mutants]),
+    (Outcome::Undecided, "undecided", &[Part::Mutants]),
+    (Outcome::Keeps, "keeps", &[Part::Deployments]),
+    (Outcome::Waits, "waits", &[Part::Deployments]),
+    (Outcome::Loses, "loses", &[Part::Deployments]),
+    (Outcome::NeverStarts, "never-starts", &[Part::Deployments]),
+    (Outcome::NotTried, "not-tried", &[Part::Deployments]),
+    (Outcome::Found, "found", &[Part::Deployments]),
+    (Outcome::Broken, "broken", &Part::ALL),
+    (Outcome::Missing, MISSING, &Part::ALL),
 ];
 /// The word for what a report does not name.
 const MISSING: &str = "missing";
 
-/// The runs of one half on one target, one for each system.
+/// The runs of one part on one target, one for each system.
 #[derive(Debug)]
 pub(crate) struct Report {
-    pub(crate) half: Half,
+    pub(crate) part: Part,
     pub(crate) target: Target,
     /// All of them together.
     pub(crate) took: Duration,
@@ -83,27 +97,28 @@ pub(crate) struct Entry {
     pub(crate) evidence: Option<String>,
 }
 
-impl Half {
-    pub(crate) const ALL: [Self; 2] = [Self::Scenarios, Self::Mutants];
+impl Part {
+    pub(crate) const ALL: [Self; 3] = [Self::Scenarios, Self::Mutants, Self::Deployments];
 
     /// One of them.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Scenarios => "scenario",
             Self::Mutants => "mutant",
+            Self::Deployments => "deployment",
         }
     }
 
-    /// The outcome that a word of this half stands for.
+    /// The outcome that a word of this part stands for.
     pub(crate) fn outcome(self, word: &str) -> Result<Outcome> {
         let outcome = word.parse()?;
-        let ours = WORDS.iter().any(|(known, _, halves)| *known == outcome && halves.contains(&self));
+        let ours = WORDS.iter().any(|(known, _, parts)| *known == outcome && parts.contains(&self));
         ensure!(ours, "no {} is {word}", self.word());
         Ok(outcome)
     }
 }
 
-impl fmt::Display for Half {
+impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}s", self.word())
     }
@@ -147,9 +162,9 @@ impl FromStr for Outcome {
 }
 
 impl Report {
-    /// Reads the files that `ci/parity/run` makes for one half on one target: `scenarios.local.mcp.json`.
-    pub(crate) fn read(folder: &Path, half: Half, target: Target) -> Result<Self> {
-        let beginning = format!("{half}.{target}.");
+    /// Reads the files that `ci/parity/run` makes for one part on one target: `scenarios.local.mcp.json`.
+    pub(crate) fn read(folder: &Path, part: Part, target: Target) -> Result<Self> {
+        let beginning = format!("{part}.{target}.");
         let mut paths = Vec::new();
         for file in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
             let file = file.with_context(|| folder.display().to_string())?;
@@ -160,33 +175,37 @@ impl Report {
         }
         ensure!(!paths.is_empty(), "{} has no report {beginning}SYSTEM.json", folder.display());
         paths.sort();
-        let mut whole = Self { half, target, took: Duration::ZERO, entries: Vec::new() };
+        let mut whole = Self { part, target, took: Duration::ZERO, entries: Vec::new() };
         for path in paths {
             let text = fs::read(&path).with_context(|| path.display().to_string())?;
             let report = serde_json::from_slice(&text).with_context(|| format!("{} is no JSON", path.display()))?;
-            let of_system = Self::of(&report, half, target).with_context(|| path.display().to_string())?;
+            let of_system = Self::of(&report, part, target).with_context(|| path.display().to_string())?;
             whole.took += of_system.took;
             whole.entries.extend(of_system.entries);
         }
         Ok(whole)
     }
 
-    pub(crate) fn of(report: &Value, half: Half, target: Target) -> Result<Self> {
+    pub(crate) fn of(report: &Value, part: Part, target: Target) -> Result<Self> {
         let schema = report["schema"].as_u64().context("it is no report of redis-conformance")?;
         ensure!(schema == SCHEMA, "its schema is {schema}, not {SCHEMA}");
         ensure!(report["exit"]["code"].as_u64() != Some(BUG), "its run met a bug of ours");
-        let (run, entries) = match half {
-            Half::Scenarios => {
+        let (run, mut entries) = match part {
+            Part::Deployments => (&report["run"], deployment::entries(report)?),
+            Part::Scenarios => {
                 let guarantees = report["guarantees"].as_array().context("it is no report of verify")?;
-                (&report["run"], guarantees.iter().flat_map(|guarantee| guarantee["scenarios"].as_array().into_iter().flatten()).collect())
+                let scenarios = guarantees.iter().flat_map(|guarantee| guarantee["scenarios"].as_array().into_iter().flatten());
+                (&report["run"], scenarios.map(|value| Entry::of(value, part, "outcome")).collect::<Result<_>>()?)
             }
-            Half::Mutants => (report, report["mutants"].as_array().context("it is no report of mutate")?.iter().collect::<Vec<_>>()),
+            Part::Mutants => {
+                let mutants = report["mutants"].as_array().context("it is no report of mutate")?;
+                (report, mutants.iter().map(|value| Entry::of(value, part, "fate")).collect::<Result<_>>()?)
+            }
         };
         let ran_on = text_of(run, "target")?;
         ensure!(ran_on == target.to_string(), "its target is {ran_on}, not {target}");
         ensure!(run["interrupted"].as_bool() == Some(false), "its run was interrupted");
         let took = run["took_ms"].as_u64().map(Duration::from_millis).context("it tells no time")?;
-        let mut entries = entries.into_iter().map(|value| Entry::of(value, half)).collect::<Result<Vec<_>>>()?;
         let mut seen = BTreeMap::new();
         for entry in &mut entries {
             let times = seen.entry((entry.system.clone(), entry.guarantee.clone(), entry.name.clone())).or_insert(0_usize);
@@ -195,22 +214,19 @@ impl Report {
                 entry.name = format!("{} ({times})", entry.name);
             }
         }
-        Ok(Self { half, target, took, entries })
+        Ok(Self { part, target, took, entries })
     }
 }
 
 impl Entry {
-    /// Whether both are of one scenario or mutant; they are of one half.
+    /// Whether both are of one scenario or mutant; they are of one part.
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
         self.system == other.system && self.guarantee == other.guarantee && self.name == other.name
     }
 
-    fn of(value: &Value, half: Half) -> Result<Self> {
-        let (name, outcome) = match half {
-            Half::Scenarios => ("scenario", "outcome"),
-            Half::Mutants => ("mutant", "fate"),
-        };
-        let (name, outcome) = (text_of(value, name)?, half.outcome(text_of(value, outcome)?)?);
+    fn of(value: &Value, part: Part, outcome_key: &str) -> Result<Self> {
+        let name = text_of(value, part.word())?;
+        let outcome = part.outcome(text_of(value, outcome_key)?)?;
         let told = ["message", "reason"].iter().filter_map(|key| value[key].as_str());
         Ok(Self {
             system: text_of(value, "system")?.to_owned(),
@@ -229,7 +245,7 @@ impl Entry {
     }
 }
 
-fn text_of<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
+pub(crate) fn text_of<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
     value[key].as_str().with_context(|| format!("{key} is no text in {}", cut(&value.to_string())))
 }
 
@@ -331,13 +347,13 @@ pub(crate) mod tests {
     #[case::a_field(json!({ "field": "spec.tls at a.yaml:1:2" }), "spec.tls at a.yaml:1:2")]
     fn a_scenario_tells_what_the_target_lacks(#[case] told: Value, #[case] expected: &str) {
         let scenario = json!({ "outcome": "unsupported", "capability": told, "reason": "not here: no such disk" });
-        let report = Report::of(&verified("kind", &[("s", scenario)]), Half::Scenarios, Target::Kind).expect("a report");
+        let report = Report::of(&verified("kind", &[("s", scenario)]), Part::Scenarios, Target::Kind).expect("a report");
         assert_eq!(report.entries[0].capability, expected);
     }
 
     #[test]
     fn a_mutants_reason_begins_with_what_the_target_lacks() {
-        let report = Report::of(&mutated("local", &[("m", undecided())]), Half::Mutants, Target::Local).expect("a report");
+        let report = Report::of(&mutated("local", &[("m", undecided())]), Part::Mutants, Target::Local).expect("a report");
         assert_eq!(report.entries[0].capability, "power-loss");
     }
 
@@ -350,17 +366,17 @@ pub(crate) mod tests {
             let report = verified("local", &[(scenario, passed())]);
             fs::write(folder.path().join(format!("{name}.json")), report.to_string()).expect("a file");
         }
-        let whole = Report::read(folder.path(), Half::Scenarios, Target::Local).expect("a report");
+        let whole = Report::read(folder.path(), Part::Scenarios, Target::Local).expect("a report");
         assert_eq!(whole.entries.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(), ["m", "s"]);
         assert_eq!(whole.took, Duration::from_millis(2 * 84_200));
-        let error = Report::read(folder.path(), Half::Mutants, Target::Kind).expect_err("no report").to_string();
+        let error = Report::read(folder.path(), Part::Mutants, Target::Kind).expect_err("no report").to_string();
         assert!(error.ends_with("has no report mutants.kind.SYSTEM.json"), "{error}");
     }
 
     #[test]
     fn repetitions_are_told_apart_by_their_number() {
         let report = verified("local", &[("s", passed()), ("t", passed()), ("s", failed()), ("s", passed())]);
-        let report = Report::of(&report, Half::Scenarios, Target::Local).expect("a report");
+        let report = Report::of(&report, Part::Scenarios, Target::Local).expect("a report");
         assert_eq!(report.entries.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(), ["s", "t", "s (2)", "s (3)"]);
     }
 
@@ -377,7 +393,7 @@ pub(crate) mod tests {
     fn what_cannot_be_compared_is_an_error(#[case] at: &str, #[case] value: Value, #[case] expected: &str) {
         let mut report = verified("local", &[("s", passed())]);
         *report.pointer_mut(at).expect("a field") = value;
-        let error = format!("{:#}", Report::of(&report, Half::Scenarios, Target::Local).expect_err("no report"));
+        let error = format!("{:#}", Report::of(&report, Part::Scenarios, Target::Local).expect_err("no report"));
         assert!(error.contains(expected), "{error}");
     }
 }
