@@ -167,6 +167,17 @@ fn an_upgrade_names_the_cause(#[case] base: &str, #[case] change: &str, #[case] 
     assert!(!answer.output.contains("cause-unknown"), "{}", answer.output);
 }
 
+#[rstest]
+#[case::in_flow_style("settings.yml", "redis: {host: jobs, password: made-up-4711}")]
+#[case::in_json_on_one_line("settings.json", r#"{"redis":{"host":"jobs","password":"made-up-4711"}}"#)]
+#[case::in_another_format("settings.xml", "<cache>\n<url>redis://:made-up-4711@jobs:6379</url>\n</cache>")]
+#[case::beside_another_connection("settings.yml", "queue: redis://:made-up-4711@jobs:6379\nredis: redis://other.example.org")]
+#[ignore = "slow: an upgrade and a rollback for each case"]
+fn a_lost_address_is_named(#[case] file: &str, #[case] text: &str) {
+    let base = format!("{AS_COMPOSE}; rm web/*; echo '{text}' >web/{file}");
+    gate(&base, "sed -i s/jobs/localhost/ web/*", "--event upgrade").is(0, &["service web reached Redis at jobs"]);
+}
+
 #[test]
 #[ignore = "slow: an upgrade and a rollback"]
 fn a_compose_system_has_one_entry_to_accept() {

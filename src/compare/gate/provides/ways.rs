@@ -28,6 +28,7 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
         let followed = Followed { pair, old, new, usage: pair.old.usage(old) };
         all.extend(followed.clients_that_leave());
         all.extend(followed.clients_without_address());
+        all.extend(followed.clients_without_mention());
         all.extend(followed.unpublished());
         // Only the services of its project know the names of a Compose service, and a run tries their connections.
         if pair.old.is_of_compose(old) {
@@ -212,12 +213,30 @@ impl Followed<'_> {
                 if others.clone().any(|new| new.clients.contains(client)) {
                     continue;
                 }
-                let text = format!("{client} reached Redis at {} ({}), and its settings no longer lead there.", old.address, old.setting);
-                let fix = "If it still needs this Redis, give it that address again.";
-                losses.push(self.loss(WAY_CLOSED, Severity::Warning, Some(old.place.clone()), text, fix));
+                losses.push(self.lost_address(client, &format!("{} ({})", old.address, old.setting), &old.place));
             }
         }
         losses
+    }
+
+    /// The same for a client whose address is no setting: it is in a script, or in a file of another format.
+    fn clients_without_mention(&self) -> Vec<Loss> {
+        let Pair { old, new, .. } = self.pair;
+        let services: BTreeSet<_> = ways(old, self.old).into_iter().map(|way| way.key).collect();
+        let connected: BTreeSet<&String> = self.connections().flat_map(|connection| &connection.clients).collect();
+        let remaining: BTreeSet<_> = new.roles.clients.iter().map(|client| &client.id.workload).collect();
+        let mut losses = Vec::new();
+        for client in old.roles.clients.iter().filter(|client| !remaining.contains(&client.id.workload)) {
+            let subject = new.index.get(&client.id.workload).map(Object::subject).filter(|subject| !connected.contains(subject));
+            let address = client.addresses.iter().find(|address| services.contains(&address.service));
+            losses.extend(subject.zip(address).map(|(subject, address)| self.lost_address(&subject, &address.host, &address.place)));
+        }
+        losses
+    }
+
+    fn lost_address(&self, client: &str, address: &str, place: &Place) -> Loss {
+        let text = format!("{client} reached Redis at {address}, and its settings no longer lead there.");
+        self.loss(WAY_CLOSED, Severity::Warning, Some(place.clone()), text, "If it still needs this Redis, give it that address again.")
     }
 
     /// No run enforces a network plugin's own policies, so none shows whom a change of them shuts out.

@@ -3,7 +3,7 @@
 use crate::{
     base::products,
     manifest::{
-        Container, Index, ObjectKey, Place, Source,
+        Container, Index, ObjectKey, Place, Source, embedded,
         redis::{
             job_libraries::DEPENDENCY_FILES,
             roles::{environment::Variable, mounted::File},
@@ -11,6 +11,7 @@ use crate::{
         words,
     },
 };
+use serde_json::Value;
 use std::collections::HashMap;
 
 /// Files with these endings are read as config files. Source code only has fallbacks.
@@ -132,13 +133,13 @@ fn of_files(files: &[File], container: &Container<'_>, given: &[Setting], known:
         let entries = if CONFIG_FILES.iter().any(|end| name.ends_with(end)) {
             entries(&file.content)
         } else {
-            Vec::from_iter((!file.content.trim().contains('\n')).then(|| (name.to_owned(), file.content.trim(), 0)))
+            Vec::from_iter((!file.content.trim().contains('\n')).then(|| (name.to_owned(), file.content.trim().to_owned(), 0)))
         };
         let source = Source::written_if(is_named, format!("the application reads {}", file.path));
         settings.extend(entries.into_iter().map(|(name, value, line)| Setting {
             is_in_file: true,
             source: source.clone(),
-            ..Setting::new(&name, Some(expanded(value, known)), Place { line: file.place.line + line, ..file.place.clone() })
+            ..Setting::new(&name, Some(expanded(&value, known)), Place { line: file.place.line + line, ..file.place.clone() })
         }));
     }
     settings
@@ -152,7 +153,7 @@ fn is_for_a_tool(name: &str, content: &str) -> bool {
 }
 
 /// Each `key: value` and `key=value` with its line. A key includes the keys and the `[section]` above it.
-fn entries(text: &str) -> Vec<(String, &str, u64)> {
+fn entries(text: &str) -> Vec<(String, String, u64)> {
     let (mut entries, mut above) = (Vec::new(), Vec::<(usize, &str)>::new());
     for (line, number) in text.lines().zip(1..) {
         let content = line.trim_start_matches([' ', '\t', '-', '\u{feff}']);
@@ -169,16 +170,36 @@ fn entries(text: &str) -> Vec<(String, &str, u64)> {
         let end = content
             .char_indices()
             .find(|(at, sign)| *sign == '=' || *sign == ':' && content[at + 1..].chars().next().is_none_or(|next| next == ' '));
+        let end = end.filter(|_| flow_mapping(content).is_none());
         let (key, value) = end.map_or(("", content), |(at, _)| (&content[..at], &content[at + 1..]));
         let [key, value] = [key.trim_start_matches("export "), value].map(|text| text.trim().trim_matches(['"', '\'']));
         if ["", "{", "["].contains(&value) && !content.contains('=') && !content.ends_with(['"', '\'']) {
             above.push((depth, key));
         } else {
             let keys = above.iter().map(|(_, key)| *key).chain([key]).filter(|key| !key.is_empty());
-            entries.push((keys.collect::<Vec<_>>().join("."), value, number));
+            let name = keys.collect::<Vec<_>>().join(".");
+            let value = flow_mapping(value).unwrap_or_else(|| value.into());
+            entries.extend(scalars(&name, &value).into_iter().map(|(name, text)| (name, text, number)));
         }
     }
     entries
+}
+
+/// A mapping of YAML or JSON on one line: `{host: cache, port: 6379}`. A placeholder in braces is none.
+fn flow_mapping(text: &str) -> Option<Value> {
+    let is_mapping = text.starts_with('{') && text.ends_with('}') && (text.contains(": ") || text.contains("\":"));
+    if is_mapping && !text.contains("{{") { embedded(text) } else { None }
+}
+
+/// Each scalar within a value, under `name` and the keys that lead to it.
+fn scalars(name: &str, value: &Value) -> Vec<(String, String)> {
+    match value {
+        Value::Object(map) => map.iter().flat_map(|(key, inner)| scalars(format!("{name}.{key}").trim_start_matches('.'), inner)).collect(),
+        Value::Array(items) => items.iter().flat_map(|item| scalars(name, item)).collect(),
+        Value::String(text) => vec![(name.to_owned(), text.clone())],
+        Value::Null => Vec::new(),
+        Value::Bool(_) | Value::Number(_) => vec![(name.to_owned(), value.to_string())],
+    }
 }
 
 /// Fills in `$NAME`, `$(NAME)`, `${NAME}` and `${NAME:default}`. What the manifests do not decide stays as it is.
@@ -207,11 +228,14 @@ mod tests {
     #[case::properties("# a\nspring.redis.host=cache\r\n", "spring.redis.host", "cache")]
     #[case::yaml("spring:\n  db:\n    host: db\n  redis:\n    host: 'cache' # main", "spring.redis.host", "cache")]
     #[case::json("{\n  \"Redis\": {\n    \"Url\": \"redis://cache:1\",\n  }\n}", "Redis.Url", "redis://cache:1")]
+    #[case::flow_style("app:\n  redis: {port: 6379, host: cache}", "app.redis.host", "cache")]
+    #[case::json_on_one_line(r#"{"db":1,"redis":{"urls":["redis://cache"]}}"#, "redis.urls", "redis://cache")]
+    #[case::template("host: {{ cache | default: a }}", "host", "{{ cache | default: a }}")]
     #[case::toml("[db]\nhost = \"db\"\n[redis]\nhost = \"cache\"", "redis.host", "cache")]
     #[case::list("redis:\n  nodes:\n  - cache:6379", "redis.nodes", "cache:6379")]
     #[case::env_file("\u{feff}export REDIS_URL=redis://cache?db=1", "REDIS_URL", "redis://cache?db=1")]
     fn a_config_file_has_keys(#[case] text: &str, #[case] key: &str, #[case] value: &str) {
-        assert!(entries(text).iter().any(|entry| (entry.0.as_str(), entry.1) == (key, value)), "{:?}", entries(text));
+        assert!(entries(text).iter().any(|entry| (entry.0.as_str(), entry.1.as_str()) == (key, value)), "{:?}", entries(text));
     }
 
     #[test]
@@ -224,7 +248,7 @@ mod tests {
         #![proptest_config(crate::seeded(256))]
 
         #[test]
-        fn any_text_has_at_most_one_entry_a_line(text in "[a é:=\\[\\]{}$()\"#\n-]{0,60}") {
+        fn a_text_without_commas_has_at_most_one_entry_a_line(text in "[a é:=\\[\\]{}$()\"#\n-]{0,60}") {
             prop_assert!(entries(&text).len() <= text.lines().count());
             prop_assert_eq!(expanded(&text.replace(':', ""), &HashMap::new()), text.replace(':', ""));
         }
