@@ -14,20 +14,30 @@ use std::{
 impl Config {
     /// They may not exist. Only a system of the config file has any, and a run reports its broken features.
     pub(crate) fn named_files(&self, system: &str) -> Vec<PathBuf> {
+        self.named(system, Path::is_file)
+    }
+
+    /// A step may read any file in them.
+    pub(crate) fn named_folders(&self, system: &str) -> BTreeSet<PathBuf> {
+        self.named(system, Path::is_dir).into_iter().filter(|path| path.is_dir()).collect()
+    }
+
+    /// `exists` tells a path from the other words of a command.
+    fn named(&self, system: &str, exists: fn(&Path) -> bool) -> Vec<PathBuf> {
         let Some(system) = self.systems.own.get(system) else { return Vec::new() };
         let (documents, _) = Document::read_all_with_remarks(&system.features, &self.root_of_paths).unwrap_or_default();
         let root = self.root();
         let scenarios = documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios);
-        scenarios.flat_map(|scenario| &scenario.steps).flat_map(|step| of_step(step, &root)).collect()
+        scenarios.flat_map(|scenario| &scenario.steps).flat_map(|step| of_step(step, &root, exists)).collect()
     }
 }
 
-fn of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
+fn of_step(step: &Step, root: &Path, exists: fn(&Path) -> bool) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = files_read_by(step).into_iter().map(|name| root.join(name)).collect();
     files.extend(step.docstring.iter().chain([&step.value]).flat_map(|text| paths_from_root(text)).map(|path| root.join(path)));
     // A team's step in Rust declares nothing. Like a command, it may read any file that it names.
     let command = if has_function(step) { Property::RunsLocalCommand.first_argument(step) } else { Some(step.value.as_str()) };
-    files.extend(command.into_iter().flat_map(paths_of_command).map(|path| root.join(path)).filter(|path| path.is_file()));
+    files.extend(command.into_iter().flat_map(paths_of_command).map(|path| root.join(path)).filter(|path| exists(path)));
     files
 }
 
@@ -58,7 +68,10 @@ mod tests {
     #[case::words_in_an_argument("Then the answer is 'the file \"Cargo.toml\"'", false)]
     fn a_file_is_found_by_the_parameter_and_not_by_words(#[case] step: &str, #[case] is_named: bool) {
         let case = crate::scenario::case::Case::sample("a", &[]).with_steps(&[step]);
-        assert_eq!(of_step(&case.scenario.steps[0], Path::new("")), Vec::from_iter(is_named.then(|| PathBuf::from("Cargo.toml"))));
+        assert_eq!(
+            of_step(&case.scenario.steps[0], Path::new(""), Path::is_file),
+            Vec::from_iter(is_named.then(|| PathBuf::from("Cargo.toml")))
+        );
     }
 
     proptest::proptest! {

@@ -137,6 +137,9 @@ pub(super) fn read(
     changes.leave_out(format!("{} has an error before the change, so only its valid keys were compared", asked.config_file().display()));
     let mut old = asked.config(base.root())?;
     keep_start(&text, &mut old, &new);
+    if old.systems.own.is_empty() && words_of(&text).filter(|word| word.ends_with("features:")).count() > new.systems.own.len() {
+        changes.undecided.push("the change removes a system from a broken config file, so its guarantees were not compared".into());
+    }
     Ok([old, new])
 }
 
@@ -145,11 +148,15 @@ fn keep_start(text: &str, old: &mut Config, new: &Config) {
     if !old.systems.own.is_empty() || !text.contains("start:") {
         return;
     }
-    let words: BTreeSet<&str> = text.lines().filter_map(|line| line.split('#').next()).flat_map(|line| line.split(SEPARATORS)).collect();
+    let words: BTreeSet<&str> = words_of(text).collect();
     for system in new.systems.own.keys() {
         let named = new.systems.start.get(system).into_iter().flatten().filter(|workload| words.contains(workload.as_str()));
         old.systems.start.insert(system.clone(), named.cloned().collect());
     }
+}
+
+fn words_of(yaml: &str) -> impl Iterator<Item = &str> {
+    yaml.lines().filter_map(|line| line.split('#').next()).flat_map(|line| line.split(SEPARATORS))
 }
 
 /// What stands around a name in YAML.

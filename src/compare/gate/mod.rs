@@ -149,12 +149,12 @@ fn test(
     }
     let rendering = Box::pin(sets::sets(asked, &mut versions, changed, changes));
     let sets = runtime.block_on(cancel.run_until_cancelled(rendering)).ok_or_else(Problem::interrupted)??;
+    // So far, only a broken base makes the comparison partial.
+    if changes.is_partial {
+        repaired::check_features(&versions, changed, &sets, changes);
+    }
     untrusted::hold_back_programs(&mut versions, changed, &sets, changes)?;
     let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
-    // Before any run, only a broken base makes the comparison partial.
-    if changes.is_partial && sets.iter().any(Set::alters_redis) && changed.iter().any(|file| systems::is_feature(file)) {
-        changes.undecided.push("the scenarios of the base cannot run on the changed Redis; repair the base in a change of its own".into());
-    }
     unused.report(&versions, changed, &sets, changes);
     let judging = Box::pin(judge::judge(&versions, &configs, &sets, asked, changes));
     runtime.block_on(cancel.run_until_cancelled(judging)).ok_or_else(Problem::interrupted)??;

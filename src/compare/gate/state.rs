@@ -10,6 +10,7 @@ use crate::{
         ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
         applications::Applications,
         compose,
+        inputs::files_below,
         inventory::{Candidate, Kind},
         pointer,
     },
@@ -99,10 +100,13 @@ fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &V
     digest((name, version.portable(path), guarantees.iter().map(of_guarantee).collect::<Vec<_>>()))
 }
 
-/// A team's steps may use any object, the files that they name, and the workloads that may start.
+/// A team's steps may use any object, the files and folders that they name, and the workloads that may start.
 fn read_by_own_steps(Rendered { subject, set }: &Rendered, version: &Version) -> String {
     let name = &subject.system.name;
-    let files = subject.config.named_files(name).into_iter().filter(|file| file.is_file() && subject.options.trust.admits_path(file));
+    let folders = subject.config.named_folders(name).into_iter().filter(|folder| version.in_repository(folder).is_some());
+    let in_folders = folders.flat_map(|folder| files_below(&folder, version.root()));
+    let files = subject.config.named_files(name).into_iter().chain(in_folders);
+    let files = files.filter(|file| file.is_file() && subject.options.trust.admits_path(file));
     let files: BTreeMap<_, _> = files.map(|file| (version.portable(&file).to_owned(), std::fs::read(&file).ok())).collect();
     digest((set.hashes(), files, subject.config.read_by_steps(name)))
 }

@@ -11,6 +11,7 @@ use crate::{
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -108,6 +109,9 @@ pub(super) fn hold_back_programs(
     if !change.trust.has_scripts() {
         return Ok(());
     }
+    let subjects = sets.iter().flat_map(|set| &set.states[1]).map(|state| &state.rendered.subject);
+    let folders: Vec<PathBuf> = subjects.flat_map(|subject| subject.config.named_folders(&subject.system.name)).collect();
+    let mut outdated = BTreeSet::new();
     for path in changed {
         let (old, new) = (base.top.join(path), change.top.join(path));
         let is_script = fs::read(&new).is_ok_and(|bytes| bytes.starts_with(b"#!"));
@@ -120,10 +124,14 @@ pub(super) fn hold_back_programs(
             continue;
         }
         changes.remarks.extend(is_script.then(|| format!("shell steps do not get the change to {}; {REMEDY}", path.display())));
+        outdated.extend(folders.iter().filter(|folder| new.starts_with(folder)).filter_map(|folder| change.in_repository(folder)));
         let restore = || {
             if old.is_file() { fs::create_dir_all(new.with_file_name("")).and_then(|()| fs::copy(&old, &new).map(drop)) } else { Ok(()) }
         };
         remove(&new).and_then(|()| restore()).with_context(|| format!("{} cannot be taken from the base", path.display()))?;
+    }
+    for folder in outdated {
+        changes.leave_out(format!("a step names {}, and gets only the changes to its data files; {REMEDY}", folder.display()));
     }
     Ok(())
 }

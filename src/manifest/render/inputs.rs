@@ -199,7 +199,7 @@ fn entries(folder: &Path, root: &Root) -> impl Iterator<Item = PathBuf> {
 }
 
 /// A link counts as a file.
-fn files_below(path: &Path, root: &Root) -> Vec<PathBuf> {
+pub(crate) fn files_below(path: &Path, root: &Root) -> Vec<PathBuf> {
     match path.under(root).symlink_metadata() {
         Ok(about) if about.is_dir() => entries(path, root).flat_map(|entry| files_below(&entry, root)).collect(),
         Ok(_) => vec![path.to_owned()],

@@ -58,6 +58,8 @@ mkdir templates; mv redis.yaml templates; echo '{apiVersion: v2, name: jobs, ver
 printf 'aof: \"no\"\\nfolder: first\\n' >values.yaml; sed s/no/yes/ values.yaml >../prod.yaml; cd ..";
 const AS_COMPOSE: &str = "rm -r k8s; mv compose.txt compose.yaml; config s/k8s/compose.yaml/
 mkdir web; printf 'redis:\\n  url: redis://:made-up-4711@jobs:6379/0\\n' >web/settings.yml";
+const WITH_FOLDER: &str = r#"mkdir seeds; echo open >seeds/a.json; append @JOB-2 'Rule: Seeds' 'Scenario: they are read' \
+'When the command "grep -rh e seeds" is run on this machine' 'Then the answer is "open"'"#;
 
 fn commit(repository: &Repository, script: &str) {
     repository.shell(&format!("{EDITORS}{script}")).passes();
@@ -124,10 +126,27 @@ fn the_files_decide(#[case] change: &str, #[case] exit: i32, #[case] words: &str
     "could not be read"
 )]
 #[case::a_repair_that_hides_harm("config s/k8s/gone/", "config s/gone/k8s/; redis s/900/450/; feature /500/d", 4, "a change of its own")]
+#[case::a_repair_that_removes_a_rule(
+    "rule 'Redis admits 9 clients'; feature s/@JOB-2/@job/",
+    "feature '/@job/,$d'",
+    4,
+    "removes or renames a Rule"
+)]
+#[case::a_repair_that_removes_a_system("config s/k8s/gone/", "echo {} >redis-conformance.yaml", 4, "removes a system")]
+#[case::a_repair_that_weakens("config s/k8s/gone/", "config s/gone/k8s/; feature /500/d", 0, "review the edits of redis.feature")]
+#[case::a_repair_that_starts_more("config 's/k8s/gone, start: []/'", "config 's/gone, start: ./k8s, start: [jobs/'", 4, "`start`")]
+#[case::a_new_config_file_that_starts_more(
+    "config 's/k8s/k8s, start: []/'; mkdir a; mv k8s redis* a",
+    "cp -r a b; cd b; config 's/start: ./&jobs/'",
+    4,
+    "`start`"
+)]
 #[case::a_repaired_bracket("redis '/args/s/]//'", "redis '/args/s/$/]/'", 0, "no upgrade was tested")]
 #[case::a_bracket_and_a_value("redis '/args/s/]//'", "redis '/args/s/$/]/; s/yes/no/'", 4, "could not be read")]
 #[case::a_lowered_red_scenario("feature s/500/1000/", "redis s/900/450/; feature s/1000/450/", 4, "with the scenario of the base")]
 #[case::a_config_file_among_tests("config s,k8s,../k8s,; mkdir tests; mv redis* tests", "redis s/900/450/; echo {} >a.json", 1, "JOB-1")]
+#[case::data_in_a_named_folder(WITH_FOLDER, "echo closed >seeds/a.json", 1, "JOB-2")]
+#[case::a_program_in_a_named_folder(WITH_FOLDER, "echo closed >seeds/b.lua", 0, "a step names seeds, and gets only")]
 #[case::a_system_named_like_its_folder("config s/depot/k8s/", "redis s/yes/no/", 1, "LOSES writes")]
 #[case::a_config_file_in_a_subfolder("mkdir a; mv k8s redis* a", "cd a; redis s/900/450/", 1, "JOB-1")]
 #[case::a_second_config_file("mkdir a; mv k8s redis* a; touch redis-conformance.yaml", "cd a; redis s/900/450/", 4, "--config a/redis-")]
@@ -157,6 +176,12 @@ fn a_renamed_variant_keeps_its_data() {
 #[rstest]
 #[case::three_masters("", "redis 's/replicas: 1/replicas: 3/'", 1, "error[independent-masters]")]
 #[case::a_sidecar("", "redis '/volumeMounts/a\\      - {name: stats, image: redis:7.0, command: [sh, -c, exit 1]}'", 1, "stats")]
+#[case::a_sidecar_behind_one_without_an_image(
+    "redis '/volumeMounts/a\\      - {name: agent, image: example.org/agent}'",
+    "redis '/agent/a\\      - {name: stats, image: redis:7.0, command: [sh, -c, exit 1]}'",
+    1,
+    "stats"
+)]
 #[case::a_new_user(AS_COMPOSE, "sed -i s/default/shop/ compose.yaml", 1, "(REDIS_USER)")]
 #[case::a_lost_address(AS_COMPOSE, "sed -i s/@jobs/@localhost/ web/*", 0, "no longer lead there")]
 #[case::the_edited_value(AS_CHART, "sed -i s/first/other/ prod.yaml", 1, "--> prod.yaml:2")]
