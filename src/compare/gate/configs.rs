@@ -137,8 +137,9 @@ pub(super) fn read(
     changes.leave_out(format!("{} has an error before the change, so only its valid keys were compared", asked.config_file().display()));
     let mut old = asked.config(base.root())?;
     keep_start(&text, &mut old, &new);
-    if old.systems.own.is_empty() && words_of(&text).filter(|word| word.ends_with("features:")).count() > new.systems.own.len() {
-        changes.undecided.push("the change removes a system from a broken config file, so its guarantees were not compared".into());
+    if old.systems.own.is_empty() {
+        let dropped = dropped_features(&text, &file, &new);
+        changes.undecided.extend(dropped.iter().map(|path| format!("no system has the features {path} any more; keep them in the repair")));
     }
     Ok([old, new])
 }
@@ -153,6 +154,17 @@ fn keep_start(text: &str, old: &mut Config, new: &Config) {
         let named = new.systems.start.get(system).into_iter().flatten().filter(|workload| words.contains(workload.as_str()));
         old.systems.start.insert(system.clone(), named.cloned().collect());
     }
+}
+
+/// The features that the `text` of the base's broken config file names, even by a misspelt key, and that no system has after the change.
+fn dropped_features<'t>(text: &'t str, file: &Path, new: &Config) -> Vec<&'t str> {
+    let words: Vec<&str> = words_of(text).filter(|word| !["", ":"].contains(word)).collect();
+    let is_key = |word: &str| strsim::osa_distance(word.trim_matches(['{', ':']), "features") <= 1;
+    let is_kept = |path: &str| {
+        new.systems.own.values().any(|system| system.features.ends_with(path.rsplit("./").next().unwrap_or(path).trim_end_matches('.')))
+    };
+    let paths = words.windows(2).filter(|pair| is_key(pair[0])).map(|pair| pair[1]);
+    paths.filter(|path| file.with_file_name("").join(path).exists() && !is_kept(path)).collect()
 }
 
 fn words_of(yaml: &str) -> impl Iterator<Item = &str> {

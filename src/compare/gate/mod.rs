@@ -148,12 +148,12 @@ fn test(
         untrusted::confine(&mut versions, asked, &configs[0], asked.variables, changes)?;
     }
     let rendering = Box::pin(sets::sets(asked, &mut versions, changed, changes));
-    let sets = runtime.block_on(cancel.run_until_cancelled(rendering)).ok_or_else(Problem::interrupted)??;
+    let mut sets = runtime.block_on(cancel.run_until_cancelled(rendering)).ok_or_else(Problem::interrupted)??;
     // So far, only a broken base makes the comparison partial.
     if changes.is_partial {
         repaired::check_features(&versions, changed, &sets, changes);
     }
-    untrusted::hold_back_programs(&mut versions, changed, &sets, changes)?;
+    untrusted::hold_back_programs(&mut versions, changed, &mut sets, changes)?;
     let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
     unused.report(&versions, changed, &sets, changes);
     let judging = Box::pin(judge::judge(&versions, &configs, &sets, asked, changes));

@@ -34,26 +34,44 @@ pub(super) fn check_features(versions: &[Version; 2], changed: &[PathBuf], sets:
     if !files.is_empty() && sets.iter().any(Set::alters_redis) {
         changes.undecided.push(format!("the scenarios of the base cannot run on the changed Redis; {REPAIR_ALONE}"));
     }
-    let [old, new] = versions.each_ref().map(|version| files.iter().map(|file| lines_of(&version.top.join(file))).collect::<Vec<_>>());
-    if !rule_titles(&old).is_subset(&rule_titles(&new)) {
-        changes.undecided.push(format!("the change repairs the base, and also removes or renames a Rule; {REPAIR_ALONE}"));
-    }
-    for (file, _) in files.iter().zip(&old).filter(|(_, lines)| !lines.is_empty() && !new.contains(lines)) {
-        changes.remarks.push(format!("review the edits of {}: the base is broken, so they may not be listed", file.display()));
+    let [base, change] = versions;
+    let documents = sets.iter().flat_map(|set| &set.states[0]).flat_map(|state| &state.rendered.subject.system.documents);
+    let compared: BTreeSet<PathBuf> = documents.filter_map(|document| base.in_repository(&document.path)).collect();
+    let mut remaining: Vec<Heading> = files.iter().flat_map(|file| Heading::all_in(&change.top.join(file))).collect();
+    for file in files.into_iter().filter(|file| !compared.contains(*file)) {
+        for old in Heading::all_in(&base.top.join(file)) {
+            let by_tags = remaining.iter().position(|new| new.tags == old.tags);
+            match by_tags.or_else(|| remaining.iter().position(|new| new.title == old.title)) {
+                Some(index) => drop(remaining.remove(index)),
+                None => changes.undecided.push(format!("{} loses the Rule {}; {REPAIR_ALONE}", file.display(), old.tags)),
+            }
+            changes.remarks.push(format!("review the edits of {}: the base is broken, so they may not be listed", file.display()));
+        }
     }
 }
 
-/// None if this version lacks the file.
-fn lines_of(feature: &Path) -> Vec<String> {
-    let bytes = fs::read(feature).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).lines().map(|line| line.trim().to_owned()).collect()
+/// The first two lines of a Rule.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Heading {
+    tags: String,
+    title: String,
 }
 
-/// Of the Rules that have a scenario.
-fn rule_titles(features: &[Vec<String>]) -> BTreeSet<&str> {
-    let parts = features.iter().flat_map(|lines| lines.chunk_by(|_, next| !next.starts_with("Rule:")));
-    let has_scenario = |part: &[String]| part.iter().any(|line| line.starts_with("Scenario") || line.starts_with("Example"));
-    parts.filter(|part| has_scenario(part)).filter_map(|part| part[0].strip_prefix("Rule:")).collect()
+impl Heading {
+    /// Those of the tagged Rules that are no drafts. A version may lack the file.
+    fn all_in(feature: &Path) -> BTreeSet<Self> {
+        let bytes = fs::read(feature).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+        let mut all = BTreeSet::new();
+        for tagged in lines.split_inclusive(|line| !line.starts_with('@')) {
+            let [tags @ .., last] = tagged else { continue };
+            let tags = tags.join(" ");
+            let title = last.strip_prefix("Rule:").filter(|_| !tags.is_empty() && !tags.contains("@draft"));
+            all.extend(title.map(|title| Self { tags, title: title.trim().to_owned() }));
+        }
+        all
+    }
 }
 
 /// Whether the change adds one missing file, or edits one place of one file.

@@ -103,7 +103,7 @@ fn names_only(start: &Value, allowed: &[String]) -> bool {
 pub(super) fn hold_back_programs(
     [base, change]: &mut [Version; 2],
     changed: &[PathBuf],
-    sets: &[Set],
+    sets: &mut [Set],
     changes: &mut Changes,
 ) -> Result<(), Problem> {
     if !change.trust.has_scripts() {
@@ -131,6 +131,10 @@ pub(super) fn hold_back_programs(
         remove(&new).and_then(|()| restore()).with_context(|| format!("{} cannot be taken from the base", path.display()))?;
     }
     for folder in outdated {
+        // The verdict is not that of the merged files, so the next change must not find it in the cache.
+        for state in sets.iter_mut().flat_map(|set| &mut set.states[1]).filter(|state| state.has_guarantees) {
+            state.places.push_str(" held back");
+        }
         changes.leave_out(format!("a step names {}, and gets only the changes to its data files; {REMEDY}", folder.display()));
     }
     Ok(())

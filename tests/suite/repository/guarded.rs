@@ -130,9 +130,9 @@ fn the_files_decide(#[case] change: &str, #[case] exit: i32, #[case] words: &str
     "rule 'Redis admits 9 clients'; feature s/@JOB-2/@job/",
     "feature '/@job/,$d'",
     4,
-    "removes or renames a Rule"
+    "loses the Rule @job"
 )]
-#[case::a_repair_that_removes_a_system("config s/k8s/gone/", "echo {} >redis-conformance.yaml", 4, "removes a system")]
+#[case::a_repair_that_removes_a_system("config s/k8s/gone/", "echo {} >redis-conformance.yaml", 4, "no system has the features")]
 #[case::a_repair_that_weakens("config s/k8s/gone/", "config s/gone/k8s/; feature /500/d", 0, "review the edits of redis.feature")]
 #[case::a_repair_that_starts_more("config 's/k8s/gone, start: []/'", "config 's/gone, start: ./k8s, start: [jobs/'", 4, "`start`")]
 #[case::a_new_config_file_that_starts_more(
@@ -195,7 +195,7 @@ fn an_upgrade_names_the_cause(#[case] base: &str, #[case] change: &str, #[case] 
 #[rstest]
 #[case::in_flow_style("settings.yml", "redis: {host: jobs, password: made-up-4711}")]
 #[case::in_json_on_one_line("settings.json", r#"{"redis":{"host":"jobs","password":"made-up-4711"}}"#)]
-#[case::in_another_format("settings.xml", "<cache>\n<url>redis://:made-up-4711@jobs:6379</url>\n</cache>")]
+#[case::in_another_format("settings.xml", "<cache>\n<url>redis://jobs</url>\n</cache>")]
 #[case::beside_another_connection("settings.yml", "queue: redis://:made-up-4711@jobs:6379\nredis: redis://other.example.org")]
 #[ignore = "slow: an upgrade and a rollback for each case"]
 fn a_lost_address_is_named(#[case] file: &str, #[case] text: &str) {

@@ -8,7 +8,7 @@ use crate::{
         applications::{Connection, Usage, Use},
         json,
         network_policy::{Direction, Pod, not_evaluated},
-        roles::{Redis, ServicePort},
+        roles::{Client, Redis, ServicePort},
         selector,
     },
     survival::run::peers,
@@ -223,10 +223,14 @@ impl Followed<'_> {
     fn clients_without_mention(&self) -> Vec<Loss> {
         let Pair { old, new, .. } = self.pair;
         let services: BTreeSet<_> = ways(old, self.old).into_iter().map(|way| way.key).collect();
-        let connected: BTreeSet<&String> = self.connections().flat_map(|connection| &connection.clients).collect();
-        let remaining: BTreeSet<_> = new.roles.clients.iter().map(|client| &client.id.workload).collect();
+        let open: BTreeSet<_> = ways(new, self.new).into_iter().map(|way| way.key).collect();
+        let usage = new.usage(self.new);
+        let connections = self.connections().chain(usage.connections.iter().filter(|connection| connection.dial.is_some()));
+        let connected: BTreeSet<&String> = connections.flat_map(|connection| &connection.clients).collect();
+        let remaining = main_clients(new).filter(|client| client.addresses.iter().any(|address| open.contains(&address.service)));
+        let remaining: BTreeSet<_> = remaining.map(|client| &client.id.workload).collect();
         let mut losses = Vec::new();
-        for client in old.roles.clients.iter().filter(|client| !remaining.contains(&client.id.workload)) {
+        for client in main_clients(old).filter(|client| !remaining.contains(&client.id.workload)) {
             let subject = new.index.get(&client.id.workload).map(Object::subject).filter(|subject| !connected.contains(subject));
             let address = client.addresses.iter().find(|address| services.contains(&address.service));
             losses.extend(subject.zip(address).map(|(subject, address)| self.lost_address(&subject, &address.host, &address.place)));
@@ -301,6 +305,11 @@ impl Followed<'_> {
             self.loss(WAY_CLOSED, Severity::Warning, place, text, fix)
         })
     }
+}
+
+/// Without init containers, which often only wait for Redis.
+fn main_clients<'v>(view: &'v View<'_>) -> impl Iterator<Item = &'v Client> {
+    view.roles.clients.iter().filter(|client| !client.id.pointer.contains("/initContainers/"))
 }
 
 fn plugin_policies<'s>(view: &View<'s>, redis: &Redis) -> Vec<&'s Object> {

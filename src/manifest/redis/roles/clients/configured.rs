@@ -146,7 +146,9 @@ impl<'s> Configured<'s> {
         let beside = |stems: &[&[String]], ends: &[&str]| {
             let is_named = |other: &&Setting, stem| other.words.strip_prefix(stem).is_some_and(|end| ends.contains(&end.concat().as_str()));
             // A flag such as `--port` or `-u` belongs to no Redis.
-            stems.iter().filter(|stem| !stem.is_empty()).find_map(|stem| settings.iter().find(|other| is_named(other, *stem)))
+            let mut stems = stems.iter().filter(|stem| !stem.is_empty());
+            // The items of a list have the same names.
+            stems.find_map(|stem| settings.iter().filter(|other| is_named(other, *stem)).min_by_key(|other| other.place != setting.place))
         };
         let text = |setting: Option<&Setting>| setting.and_then(Setting::known).filter(|text| !text.is_empty()).map(str::to_owned);
         address.has_sentinels |= setting.has_word(&["sentinel", "sentinels"]);

@@ -77,8 +77,13 @@ pub(in crate::manifest) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec
 pub(super) fn lines(file: &File) -> impl Iterator<Item = Setting> {
     file.content.lines().zip(1..).map(|(text, number)| Setting {
         is_in_file: true,
-        ..Setting::new("", Some(text.to_owned()), Place { line: file.place.line + number, ..file.place.clone() })
+        ..Setting::new("", Some(split_at_tags(text)), Place { line: file.place.line + number, ..file.place.clone() })
     })
+}
+
+/// A tag of XML ends a word.
+fn split_at_tags(line: &str) -> String {
+    if line.contains("</") { line.replace(['<', '>'], " ") } else { line.to_owned() }
 }
 
 pub(super) fn read(container: &Container<'_>, environment: &[Variable], files: &[File]) -> Vec<Setting> {
