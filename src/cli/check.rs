@@ -179,7 +179,8 @@ impl Checker<'_> {
                     for finding in &mut findings {
                         let Some(redis) = rules::concerned(&roles, finding).next() else { continue };
                         let facts = rules::Facts { set: &index, roles: &roles, redis, usage: &usage(&applications, redis) };
-                        runtime.block_on(rules::advise_values(&facts, &releases, finding, &redactor));
+                        let of_values = runtime.block_on(rules::advise_values(&facts, &releases, finding, &redactor));
+                        finding.move_to(of_values);
                     }
                 }
                 findings.splice(..0, releases.repaired.iter().map(rules::repaired_build));
@@ -224,8 +225,8 @@ impl Checker<'_> {
     fn report(&mut self, findings: Vec<Finding>, origin: &Origin<'_>, redactor: &Redactor) {
         let mut excerpts = Excerpts::default();
         for mut finding in findings {
-            let file = finding.place.as_ref().map_or(origin.path, |place| place.file.as_path());
-            if let Some(waiver) = self.config.acceptance(&finding.id, file) {
+            let acceptance = finding.files(origin.path).find_map(|file| self.config.acceptance(&finding.id, file));
+            if let Some(waiver) = acceptance {
                 (finding.severity, finding.accepted) = (Severity::Warning, Some(waiver.reason.clone()));
             }
             (finding.text, finding.basis) = (redactor.text(&finding.text), Basis::Predicted);

@@ -76,10 +76,16 @@ fn text(fixed: &Fixed, style: &Style) -> String {
         out.push_str(&diagnostic::all(&fixed.unfixed, style));
     }
     for NotFixed { id, subject, reason, diff } in &fixed.dropped {
+        let mut findings = fixed.unfixed.iter().map(|reported| &reported.finding);
+        let has_advice = findings.any(|finding| finding.id == *id && finding.subject == *subject && finding.fix.is_some());
         let service = fixed.unfixed.iter().find(|reported| reported.finding.subject == *subject && reported.of_compose);
         let (of_compose, subject) = service.map_or_else(|| (false, subject.clone()), |reported| (true, reported.subject()));
-        let next = if diff.is_empty() { "Make the change above by hand." } else { "This change was dropped:" };
-        let _ = writeln!(out, "\n{}. {next}", inert(&survival::worded(of_compose, &format!("No fix for {id} of {subject}: {reason}"))));
+        let next = match (diff.is_empty(), has_advice) {
+            (false, _) => " This change was dropped:",
+            (true, true) => " Make the change above by hand.",
+            (true, false) => "",
+        };
+        let _ = writeln!(out, "\n{}.{next}", inert(&survival::worded(of_compose, &format!("No fix for {id} of {subject}: {reason}"))));
         out.extend(diff.lines().map(|line| format!("    {}\n", inert(line))));
     }
     let files = match (&fixed.written[..], fixed.diff.is_empty()) {

@@ -28,7 +28,7 @@ pub(crate) enum Category {
 
 impl Category {
     /// Whether data is certain to be lost at some event.
-    pub(super) fn is_loss(self) -> bool {
+    pub(crate) fn is_loss(self) -> bool {
         matches!(self, Self::NoVolume | Self::NoAppendOnlyFile)
     }
 

@@ -2,9 +2,10 @@
 
 use crate::{
     manifest::{
-        Source,
+        Place, Source,
         applications::{Connection, Dial, Fault, FaultKind, Login, NEEDLESS_PASSWORD, Via},
         compose::is_loopback,
+        is_kustomization_file, network_policy,
     },
     rules::{Category, Facts, Rule, causes::clients_cannot_connect, draft::Draft, explanation::Explanation},
     survival::observation::{Attempt, Observation, Reach},
@@ -186,7 +187,9 @@ fn left_to_plugin(connection: &Connection, observation: Option<&Observation>) ->
 /// The advice for these manifests, where the rule's own is for any.
 fn exact_fix(facts: &Facts<'_>, connection: &Connection, draft: &Draft) -> Option<String> {
     let is_compose = facts.is_compose(&facts.redis.server);
-    if draft.is(&BLOCKED) {
+    if draft.is(&BLOCKED) && connection.fault.as_ref().is_some_and(|fault| is_added_label(facts, &fault.place)) {
+        Some(network_policy::FIX_FOR_ADDED_LABEL.into())
+    } else if draft.is(&BLOCKED) {
         Some(if is_compose { "Put both services on one network." } else { "Admit the application in the policy." }.into())
     } else if draft.is(&WRONG_PORT) {
         let (server, service) = (&facts.redis.server, &connection.dial.as_ref()?.service);
@@ -202,6 +205,12 @@ fn exact_fix(facts: &Facts<'_>, connection: &Connection, draft: &Draft) -> Optio
     } else {
         None
     }
+}
+
+/// Whether this line of a kustomization adds a label to a selector of a policy.
+fn is_added_label(facts: &Facts<'_>, place: &Place) -> bool {
+    let mut fields = facts.set.all.of_kind("NetworkPolicy").flat_map(|policy| &policy.places);
+    is_kustomization_file(&place.file) && fields.any(|(pointer, own)| own == place && pointer.contains("/matchLabels/"))
 }
 
 /// The host by which this client reaches the only Redis of a namespace. A Service of several pods may lead to replicas.

@@ -149,6 +149,18 @@ pub(crate) fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
     texts.iter().flat_map(|text| text.lines()).any(|line| Some(line.trim()) == refused.strip_suffix('\''))
 }
 
+/// The change that follows from the log of an exporter or another sidecar that exits.
+pub(crate) fn advice(log: &str) -> Option<String> {
+    if let Some((_, error)) = log.split_once("Error loading redis passwords from file") {
+        let file = if error.contains("err: open ") { "readable, and a JSON map" } else { "a JSON map" };
+        return Some(format!(
+            "Give the exporter `REDIS_PASSWORD` from the Secret instead of a password file. That file must be {file} of addresses to passwords."
+        ));
+    }
+    let flag = log.split_once("flag provided but not defined: ")?.1.split_whitespace().next()?;
+    Some(format!("Correct or remove the flag `{}`.", flag.trim_start_matches('-')))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -93,7 +93,7 @@ impl<'a> Facts<'a> {
 
     /// The line `sentinel NAME …` in force.
     pub(super) fn sentinel_setting<'s>(server: &'s Server, name: &str) -> Option<&'s Setting> {
-        server.config.settings("sentinel").iter().rfind(|setting| setting.values.first().is_some_and(|first| first == name))
+        server.config.sentinel_option(name)
     }
 
     pub(super) fn monitor_line(&self, server: &Server) -> Option<Place> {

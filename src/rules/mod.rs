@@ -48,7 +48,9 @@ pub(crate) use causes::Exposure;
 pub(crate) use checks::{check, predict, without_redis};
 pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};
-pub(crate) use repairs::{Reader, Shift, advise_values, concerned, guard, new_findings, repair, repaired, try_advice};
+pub(crate) use repairs::{
+    Reader, Shift, advise_corrections, advise_values, concerned, guard, is_of_sentinel, new_findings, repair, repaired, try_advice,
+};
 pub(crate) use stand_ins::{Lack, StandIn};
 pub(crate) use start::{repaired_build, repaired_in_copy};
 pub(crate) use uses::{fold_losses, priority, tolerates_loss};
@@ -239,6 +241,9 @@ fn weigh(facts: &Facts<'_>, mut drafts: Vec<Draft>, finished: Vec<Finding>) -> V
     let mut findings: Vec<Finding> = drafts.into_iter().map(Draft::finish).chain(finished).collect();
     for finding in &mut findings {
         finding.is_hint &= facts.usage.hides_findings;
+        if finding.place.is_some() && finding.place.as_ref() == facts.redis.server.config.main_file() {
+            finding.related.push(facts.redis.server.id.place.clone());
+        }
         repairs::add_cautions(facts, finding);
         facts.reword(finding);
     }
@@ -300,7 +305,14 @@ pub(crate) fn is_override(finding: &Finding) -> bool {
 
 /// The finding for a container that crash-loops, and that no observation has.
 pub(crate) fn crashed(subject: String, crash: &crate::verdicts::Cause, place: Option<Place>) -> Finding {
-    let explanation = Explanation { subject, place, why: crash.text.clone(), evidence: crash.last_words.clone(), ..Explanation::default() };
+    let explanation = Explanation {
+        subject,
+        place,
+        why: crash.text.clone(),
+        evidence: crash.last_words.clone(),
+        fix: crash::advice(&crash.last_words.join("\n")),
+        ..Explanation::default()
+    };
     Draft::new(&causes::CONTAINER_DOES_NOT_START, explanation.fails(Source::Observed)).finish()
 }
 

@@ -72,7 +72,13 @@ impl<'a> StandIn<'a> {
                 return Some(self.lack("a shell feature", line));
             }
             let tool = not_found(line).filter(|tool| !tool.contains('/') || tool.contains("bin/"))?;
-            Some(Lack { remedy: format!("Run with access to the registry, or install {tool} on this machine."), ..self.lack(tool, line) })
+            let is_main_program = line.contains(": executable file not found") && ImageRef::parse(self.image).family().is_none();
+            let otherwise = if is_main_program {
+                format!("name a program called {tool} under `images:` in the config file. It sees only its own folder")
+            } else {
+                format!("install {tool} on this machine")
+            };
+            Some(Lack { remedy: format!("Run with access to the registry, or {otherwise}."), ..self.lack(tool, line) })
         })
     }
 

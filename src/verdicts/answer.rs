@@ -12,19 +12,32 @@ use crate::{
 impl Fix {
     /// A change that no run has tried.
     pub(crate) fn advice(text: String, safe_for_existing_data: bool) -> Self {
-        Self { text, verified: false, safe_for_existing_data, kind: None, values: None, steps: Vec::new() }
+        Self {
+            text,
+            verified: false,
+            safe_for_existing_data,
+            kind: None,
+            values: None,
+            steps: Vec::new(),
+            corrections: Vec::new(),
+            corrected_redis: None,
+        }
     }
 
     /// Several such changes as one, each sentence once.
     pub(crate) fn joined<'f>(fixes: impl IntoIterator<Item = &'f Self>) -> Option<Self> {
-        let (mut texts, mut is_safe) = (Vec::new(), true);
+        let mut texts = Vec::new();
+        let mut all = Self::advice(String::new(), true);
         for fix in fixes {
-            is_safe &= fix.safe_for_existing_data;
-            if !texts.contains(&fix.text.as_str()) {
+            all.safe_for_existing_data &= fix.safe_for_existing_data;
+            if !fix.text.is_empty() && !texts.contains(&fix.text.as_str()) {
                 texts.push(fix.text.as_str());
             }
+            all.corrections.extend_from_slice(&fix.corrections);
         }
-        (!texts.is_empty()).then(|| Self::advice(texts.join(" "), is_safe))
+        all.corrections.dedup();
+        all.text = texts.join(" ");
+        (!texts.is_empty() || !all.corrections.is_empty()).then_some(all)
     }
 }
 

@@ -1,7 +1,10 @@
 //! A finding: one cause, with its evidence, the line to edit and the fix.
 
 pub use crate::survival::Severity;
-use crate::{manifest::Place, survival::Event};
+use crate::{
+    manifest::{ObjectKey, Place},
+    survival::Event,
+};
 use serde::{Deserialize, Serialize};
 
 /// Begins the last sentence of a finding that rests on a guess.
@@ -55,6 +58,9 @@ pub struct Finding {
     /// The line to edit, without secrets, if the finding is a guarantee's.
     #[serde(skip)]
     pub(crate) excerpt: Option<String>,
+    /// The container or the template, if the line to edit is in a config file or in values. `accept` may name their files too.
+    #[serde(skip)]
+    pub(crate) related: Vec<Place>,
 }
 
 /// Why a guarantee was not tried.
@@ -98,6 +104,21 @@ pub struct Fix {
     /// What its rollout needs, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) steps: Vec<String>,
+    /// Its edit, if a step asks for it. That of a rule is the rule's `repair`.
+    #[serde(skip)]
+    pub(crate) corrections: Vec<Correction>,
+    /// The workload of the Redis that these are for.
+    #[serde(skip)]
+    pub(crate) corrected_redis: Option<String>,
+}
+
+/// A value that a step expected and did not find.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Correction {
+    /// Of Redis or its Sentinels, as a config file would have it.
+    Setting { name: String, value: String },
+    /// Without a value, the field must be absent.
+    Field { object: ObjectKey, pointer: String, value: Option<serde_json::Value> },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -67,6 +67,7 @@ impl Finding {
             values_key: None,
             citation: None,
             repaired_in_copy: false,
+            related: Vec::new(),
             excerpt: None,
             accepted: None,
             gap: None,
@@ -111,6 +112,19 @@ impl Finding {
             Severity::Error => "error",
         };
         format!("{severity}[{}]", self.id)
+    }
+
+    /// Points at the line of a chart's values, if one is known.
+    pub(crate) fn move_to(&mut self, place: Option<Place>) {
+        if let Some(place) = place {
+            self.related.extend(self.place.replace(place));
+        }
+    }
+
+    /// The files by which `accept` can name it. `path` counts if it has no line.
+    pub(crate) fn files<'f>(&'f self, path: &'f std::path::Path) -> impl Iterator<Item = &'f std::path::Path> {
+        let own = self.place.as_ref().map_or(path, |place| place.file.as_path());
+        [own].into_iter().chain(self.related.iter().map(|place| place.file.as_path()))
     }
 
     /// The evidence and the fix, each with its name.

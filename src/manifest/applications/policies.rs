@@ -4,7 +4,7 @@ use crate::manifest::{
     Index, Object, Place, Roles, Workload,
     object::{
         json::{self, list},
-        network_policy::{Decision, Direction, Pod, decide, left_to_plugin, may_allow_dns, not_evaluated},
+        network_policy::{Decision, Direction, Pod, added_by_kustomization, decide, left_to_plugin, may_allow_dns, not_evaluated},
     },
     roles::{ContainerId, Server},
 };
@@ -134,20 +134,30 @@ fn not_let_out(policy: &Object, destination: &str) -> Access {
     Access::Blocked { why, place: policy.place_of(Direction::Egress.rules()) }
 }
 
-/// Points at the client's label that differs from what the policy asks for, or else at the policy.
+/// Points at the kustomization that adds the label, or at the client's label that differs from it, or else at the policy.
 fn not_admitted(policy: &Object, client: &Workload<'_>, port: u16) -> Access {
-    let peers = policy.items_at("/spec/ingress").flat_map(|(_, rule)| list(rule, "/from"));
-    let wanted = peers.map(|peer| json::map(peer, "/podSelector/matchLabels"));
+    let mut selectors = Vec::new();
+    for (rule, _) in policy.items_at("/spec/ingress") {
+        for (at, peer) in policy.items_at(&format!("{rule}/from")) {
+            selectors.push((format!("{rule}/from"), format!("{at}/podSelector"), json::map(peer, "/podSelector/matchLabels")));
+        }
+    }
     let shared = |wanted: &Map<String, Value>| wanted.iter().filter(|(key, value)| client.labels().get(*key) == Some(value)).count();
-    let nearest = wanted.filter(|wanted| shared(wanted) < wanted.len()).max_by_key(|wanted| shared(wanted));
-    let lacking = nearest.and_then(|wanted| wanted.iter().find(|(key, value)| client.labels().get(*key) != Some(value)));
+    let nearest = selectors.iter().filter(|(.., wanted)| shared(wanted) < wanted.len()).max_by_key(|(.., wanted)| shared(wanted));
+    let lacking = nearest.and_then(|(.., wanted)| wanted.iter().find(|(key, value)| client.labels().get(*key) != Some(value)));
     let why = format!("NetworkPolicy {} does not admit its pods at port {port}", policy.name());
-    let Some((key, value)) = lacking else { return Access::Blocked { why, place: policy.place_of("/spec/ingress") } };
+    let Some(((peers, selector, _), (key, value))) = nearest.zip(lacking) else {
+        return Access::Blocked { why, place: policy.place_of("/spec/ingress") };
+    };
+    let why = format!("{why}; it asks for the label {key}: {}", value.as_str().unwrap_or_default());
+    if let Some(place) = added_by_kustomization(policy, selector, key) {
+        return Access::Blocked { why: format!("{why}, which the kustomization adds to its selectors"), place };
+    }
     let place = match client.labels().get(key) {
         Some(_) => client.object.place_of(&crate::manifest::object::pointer::join(&format!("{}/metadata/labels", client.template), key)),
-        None => policy.place_of("/spec/ingress/0/from"),
+        None => policy.place_of(peers),
     };
-    Access::Blocked { why: format!("{why}; it asks for the label {key}: {}", value.as_str().unwrap_or_default()), place }
+    Access::Blocked { why, place }
 }
 
 /// Which pod selectors of these namespaces' policies match. Workloads with equal results are the same to the policies.

@@ -285,6 +285,16 @@ pub(crate) fn not_evaluated(policy: &Object) -> String {
     format!("the effect of {} {} is unknown, because only its network plugin evaluates it", policy.kind(), policy.name())
 }
 
+/// The line of `commonLabels` or `labels` that adds this label to the selector at a pointer.
+pub(crate) fn added_by_kustomization(policy: &Object, selector: &str, label: &str) -> Option<crate::manifest::Place> {
+    let labels = format!("{selector}/matchLabels");
+    let place = policy.place_of(&super::pointer::join(&labels, label));
+    (super::files::is_kustomization_file(&place.file) && place.file != policy.place_of(&labels).file).then_some(place)
+}
+
+/// The advice for such a label. Removing it would change the selectors of workloads, which the API server refuses.
+pub(crate) const FIX_FOR_ADDED_LABEL: &str = "Give the client's pods that label too, or move the policy out of this kustomization.";
+
 #[cfg(test)]
 mod tests {
     use super::*;

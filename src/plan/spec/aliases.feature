@@ -551,13 +551,11 @@ Feature: Aliases
   @step
   Scenario: Redis requests "<cpu>" of cpu and "<memory>" of memory
     Same as `the field "/resources/requests/cpu" of the Redis container is "100m"`, and so for its memory.
-    Fix: Set `resources.requests.memory` to `<memory>` and `resources.requests.cpu` to `<cpu>`.
     Then the field "/resources/requests/cpu" of the Redis container is "<cpu>"
     And the field "/resources/requests/memory" of the Redis container is "<memory>"
 
   @step
   Scenario: Redis is limited to "<cpu>" of cpu and "<memory>" of memory
     Same as `the field "/resources/limits/cpu" of the Redis container is "500m"`, and so for its memory.
-    Unsafe fix: Set `resources.limits.memory` to `<memory>` and `resources.limits.cpu` to `<cpu>`.
     Then the field "/resources/limits/cpu" of the Redis container is "<cpu>"
     And the field "/resources/limits/memory" of the Redis container is "<memory>"

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, crash, explanation::Explanation},
     survival::{
         view::ProblemKind,
         wordings::{Logged, refused_lines},
@@ -30,7 +30,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else if monitors_no_host(&crash.text) {
         explanation.fix("The script found no master and left the host empty. Let it default to the first Redis pod.")
     } else {
-        explanation
+        Explanation { fix: crash::advice(&crash.text), ..explanation }
     })
 }
 

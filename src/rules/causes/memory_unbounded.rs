@@ -25,7 +25,7 @@ const WHY: &str = "Redis may fill its node: it has neither maxmemory nor a memor
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     let is_unbounded = observation.filled(Fills::Memory)
         && observation.capacity.as_ref().is_some_and(|capacity| capacity.maxmemory_bytes.or(capacity.memory_limit_bytes).is_none());
-    Vec::from_iter(is_unbounded.then(|| Explanation::new(&facts.redis.server, WHY).predicted().of_event(Event::MemoryFull)))
+    Vec::from_iter(is_unbounded.then(|| facts.warn_of("maxmemory", WHY).predicted().of_event(Event::MemoryFull)))
 }
 
 /// A cache grows for ever, so `verify` reports it too.
@@ -45,7 +45,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         && facts.redis.memory_limit(facts.set).is_none()
         && facts.set.of_kind("LimitRange", &facts.redis.server.id.workload.namespace).is_empty();
     let is_chosen = facts.redis.server.config.value("maxmemory") == Some("0") && !facts.usage.is_written_cache();
-    is_unbounded.then(|| facts.warn(WHY).hint_if(is_chosen || !grows(facts)))
+    is_unbounded.then(|| facts.warn_of("maxmemory", WHY).hint_if(is_chosen || !grows(facts)))
 }
 
 /// Whether something shows that Redis is expected to fill up: a client that caches there, or an eviction policy.

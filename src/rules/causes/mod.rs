@@ -241,3 +241,8 @@ pub(super) fn of_tags(facts: &Facts<'_>, old: Option<&Redis>) -> impl Iterator<I
     let predict = |rule: &'static Rule| (rule.predict)(facts).into_iter().map(move |found| (rule, found));
     format.into_iter().chain(predict(&image_withdrawn::RULE)).chain(predict(&module_loaded_twice::RULE))
 }
+
+/// Whether this rule finds settings that are written and that Redis does not get.
+pub(super) fn is_about_ignored_setting(id: &str) -> bool {
+    [config_file_not_read::RULE.id, variable_without_effect::RULE.id].contains(&id)
+}

@@ -50,7 +50,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let is_manual = facts.redis.server.config.setting("replicaof").is_some() && facts.has_no_sentinel_anywhere();
     is_manual.then(|| {
         facts
-            .warn_of("replicaof", "nothing would promote a replica if the master fails: there are no Sentinels")
+            .warn("nothing would promote a replica if the master fails: there are no Sentinels")
+            .at(Facts::setting(&facts.redis.server, "replicaof"))
             .hint_if(!facts.usage.needs_data())
     })
 }

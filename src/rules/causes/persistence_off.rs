@@ -30,7 +30,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         ("Redis writes nothing to disk: appendonly is off and save is empty", "save")
     };
-    Some(advise_append_only(context, context.explain(why).at(context.setting(setting))))
+    Some(advise_append_only(context, context.explain(why).at(context.server().config.place_of(setting))))
 }
 
 /// Adds the fix that turns on the append-only file, which the manifests may already try to do.

@@ -20,7 +20,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let program = if context.member().is_some_and(|member| member.is_sentinel) { "Sentinel" } else { "Redis" };
     let why = format!("{program} serves no other pod: it is in protected mode and has no password");
     let cause = context.explain(format!("{why}; set one, or `protected-mode no`")).cause();
-    Some(Explanation { released: Some(cause), ..context.explain(why).at(context.setting("protected-mode")) })
+    // ACL users replace `requirepass`.
+    let has_users = ["aclfile", "user"].iter().any(|name| context.setting(name).is_some());
+    let fix = has_users.then(|| "Give the ACL user `default` a password.".to_owned());
+    Some(Explanation { released: Some(cause), fix, ..context.explain(why).at(context.server().config.place_of("protected-mode")) })
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

@@ -20,7 +20,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return None;
     }
     let why = "appendonly is off: Redis loses what it has written since its last snapshot when it is killed";
-    Some(super::persistence_off::advise_append_only(context, context.explain(why).at(context.setting("appendonly"))))
+    Some(super::persistence_off::advise_append_only(context, context.explain(why).at(context.server().config.place_of("appendonly"))))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

@@ -30,7 +30,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let minimum =
         shard.config.get("min-replicas-to-write").map(String::as_str).or_else(|| context.server().config.value("min-replicas-to-write"));
     Some(if context.observation.topology == Topology::Cluster {
-        context.explain(why).at(context.setting("cluster-node-timeout")).fix("Lower `cluster-node-timeout`, or confirm writes with `WAIT`.")
+        context
+            .explain(why)
+            .at(context.server().config.place_of("cluster-node-timeout"))
+            .fix("Lower `cluster-node-timeout`, or confirm writes with `WAIT`.")
     } else if minimum.is_some_and(|minimum| minimum != "0") {
         context
             .explain(why)
@@ -39,7 +42,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         advise(
             context.facts,
-            context.explain(format!("{why}, and min-replicas-to-write is 0")).at(context.setting("min-replicas-to-write")),
+            context.explain(format!("{why}, and min-replicas-to-write is 0")).at(context.server().config.place_of("min-replicas-to-write")),
         )
     })
 }
@@ -71,7 +74,7 @@ pub(super) fn bound(facts: &Facts<'_>, observation: &Observation) -> Result<&'st
 /// Blames this setting of the first master, as a lost write would.
 pub(super) fn about_master(facts: &Facts<'_>, observation: &Observation, setting: &str, why: String) -> Explanation {
     let server = observation.before.view.masters().next().map_or(&facts.redis.server, |(master, _)| facts.server_of(master));
-    Explanation::new(server, why).at(Facts::setting(server, setting))
+    Explanation::new(server, why).at(server.place_of_setting(setting))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

@@ -97,9 +97,9 @@ impl<'a> Facts<'a> {
         self.warn(why).at(self.field(&self.redis.server, field))
     }
 
-    /// Blames the line of a setting.
+    /// Blames the line of a setting, or the config file that lacks it.
     pub(super) fn warn_of(&self, setting: &str, why: impl Into<String>) -> Explanation {
-        self.warn(why).at(Self::setting(&self.redis.server, setting))
+        self.warn(why).at(self.redis.server.place_of_setting(setting))
     }
 
     /// A setting's value, or `default`; `None` if only the running container knows.

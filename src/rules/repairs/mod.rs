@@ -2,6 +2,8 @@
 
 mod candidates;
 mod copy;
+mod correction;
+mod correction_edits;
 pub(crate) mod guard;
 mod proposal;
 mod risk;
@@ -20,6 +22,8 @@ use crate::{
     verdicts::finding::Finding,
 };
 pub(crate) use copy::{Shift, repaired};
+pub(crate) use correction::advise_corrections;
+pub(crate) use correction_edits::is_of_sentinel;
 pub(super) use proposal::add_cautions;
 use serde_json::{Value, json};
 pub(crate) use trial::{Reader, new_findings, try_advice};
@@ -38,7 +42,8 @@ pub(crate) async fn repair(set: &ManifestSet, releases: &Releases, finding: &Fin
 
 /// The Redis of a finding. One about Sentinels or a Service may belong to any Redis of its namespace.
 pub(crate) fn concerned<'r>(roles: &'r Roles, finding: &Finding) -> impl Iterator<Item = &'r Redis> {
-    let is_subject = |redis: &Redis| redis.server.id.workload.to_string() == finding.subject;
+    let subject = finding.fix.as_ref().and_then(|fix| fix.corrected_redis.as_ref()).unwrap_or(&finding.subject);
+    let is_subject = move |redis: &Redis| redis.server.id.workload.to_string() == *subject;
     let is_near = |redis: &Redis| finding.subject.contains(&format!(" {}/", redis.server.id.workload.namespace));
     let is_of_a_redis = roles.redis.iter().any(is_subject);
     roles.redis.iter().filter(move |redis| if is_of_a_redis { is_subject(redis) } else { is_near(redis) || !finding.subject.contains('/') })

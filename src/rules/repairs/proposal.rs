@@ -1,6 +1,6 @@
 //! The repair of a finding, applied to objects in memory. Advice takes its cautions and its values from it.
 
-use super::{edits_of, guard};
+use super::{correction_edits, edits_of, guard};
 use crate::{
     manifest::{Edit, Index, ManifestSet, Object, addressed, json::every_text},
     rules::{Facts, Rule, push_new},
@@ -16,6 +16,10 @@ pub(super) struct Proposal {
 impl Proposal {
     pub(super) fn of(set: &ManifestSet, facts: &Facts<'_>, finding: &Finding) -> Option<Self> {
         let set = addressed(set);
+        if is_correction(finding) {
+            let (edits, after) = correction_edits::apply(set, facts, finding)?;
+            return Some(Self { edits, after });
+        }
         let rule = Rule::with_id(&finding.id)?;
         let edits = edits_of(rule.repair.or(rule.sketch)?, &Index::under(&set, facts.set.root), facts.usage, finding)?;
         Some(Self { after: set.edited(&edits)?, edits })
@@ -28,9 +32,14 @@ fn rule_if_shown(finding: &Finding) -> Option<&'static Rule> {
     is_shown.then(|| Rule::with_id(&finding.id))?
 }
 
+/// Whether a step asks for its edit, and no rule.
+pub(super) fn is_correction(finding: &Finding) -> bool {
+    finding.fix.as_ref().is_some_and(|fix| !fix.corrections.is_empty())
+}
+
 /// Whether its advice is a repair that a report may show.
 pub(super) fn is_advised(finding: &Finding) -> bool {
-    rule_if_shown(finding).is_some_and(|rule| rule.repair.is_some())
+    is_correction(finding) || rule_if_shown(finding).is_some_and(|rule| rule.repair.is_some())
 }
 
 /// The same for a sketch.

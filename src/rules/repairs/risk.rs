@@ -1,7 +1,7 @@
 //! How a repair can harm data that a run does not have. Each function returns what to do before the rollout.
 
 use crate::manifest::{
-    Difference, Index, Object,
+    Difference, Index, Object, Quantity,
     json::every_text,
     roles::{Redis, Volume},
 };
@@ -116,4 +116,22 @@ pub(super) fn claim_templates((old, new): (&Object, &Object)) -> Option<String> 
     let step = "The claim templates of a StatefulSet cannot change. Back the data up, delete the StatefulSet with `--cascade=orphan`, and \
         then roll the change out.";
     (old.at("/spec/volumeClaimTemplates") != new.at("/spec/volumeClaimTemplates")).then(|| step.into())
+}
+
+/// The API server lets a claim only grow.
+pub(super) fn other_claim(difference: &Difference) -> Option<String> {
+    let size = |value: &Option<Value>| value.as_ref().and_then(Quantity::of_limit).map(Quantity::units);
+    let grows = difference.pointer.ends_with("/requests/storage") && size(&difference.after) > size(&difference.before);
+    let is_of_claim = difference.key.kind == "PersistentVolumeClaim" && difference.pointer.starts_with("/spec");
+    (is_of_claim && !grows).then(|| "An existing claim cannot change in this way. Copy its data before you replace it.".into())
+}
+
+pub(super) fn lower_memory_limit(old: Option<u64>, new: Option<u64>) -> Option<String> {
+    let limit = new.filter(|new| old.is_none_or(|old| *new < old))?;
+    Some(format!("Check that `used_memory_rss` of `INFO memory` is well below {} MiB: at its limit, Redis is killed.", limit >> 20))
+}
+
+pub(super) fn other_image(old: &Redis, new: &Redis) -> Option<String> {
+    let step = "Another version may not read the data files of this one. Back the data up.";
+    (old.server.id.image != new.server.id.image).then(|| step.into())
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Shift, concerned,
-    proposal::{Proposal, is_advised, is_sketched, with_references},
+    proposal::{Proposal, is_advised, is_correction, is_sketched, with_references},
 };
 use crate::{
     base::redact::Redactor,
@@ -13,7 +13,7 @@ use crate::{
         normal, on_all_cores, pointer,
         roles::Redis,
     },
-    rules::{Facts, category, check, priority},
+    rules::{Category, Facts, category, check, priority},
     verdicts::finding::{Finding, Severity},
 };
 use serde_json::Value;
@@ -36,7 +36,7 @@ pub(crate) struct Reader {
     pub(crate) redactor: Redactor,
 }
 
-/// Adds to the advice of each finding what else it would break. Each finding comes with the name of its reader.
+/// Adds to the advice of each finding what else it would break, or withdraws it. Each finding comes with the name of its reader.
 pub(crate) fn try_advice<'f>(readers: &[Reader], config: &Config, findings: impl IntoIterator<Item = (&'f str, &'f mut Finding)>) {
     let findings: Vec<_> = findings.into_iter().filter(|(_, finding)| is_advised(finding) || is_sketched(finding)).collect();
     if findings.is_empty() {
@@ -45,7 +45,6 @@ pub(crate) fn try_advice<'f>(readers: &[Reader], config: &Config, findings: impl
     let indices: Vec<Index<'_>> = readers.iter().map(|reader| Index::of(&reader.set)).collect();
     let trials = Trials::of(readers, &indices, config, findings.iter().map(|(system, finding)| (*system, &**finding)));
     // A run has the same finding at several events.
-    let key = |system: &str, finding: &Finding| (system.to_owned(), finding.id.clone(), finding.subject.clone(), finding.place.clone());
     let distinct: BTreeMap<_, &Finding> = findings.iter().map(|(system, finding)| (key(system, finding), &**finding)).collect();
     let distinct = Vec::from_iter(distinct);
     let tried = on_all_cores(&distinct, |((system, ..), finding)| trials.on_own(system, finding));
@@ -55,14 +54,22 @@ pub(crate) fn try_advice<'f>(readers: &[Reader], config: &Config, findings: impl
     let others: HashMap<_, _> = on_all_cores(&edits, |(edit, tried)| (*edit, trials.on_others(tried))).into_iter().collect();
     let conditions = distinct.iter().zip(&tried).filter_map(|((key, _), tried)| {
         let tried = tried.as_ref()?;
-        Some((key.clone(), tried.conditions(&others[&tried.edit])))
+        Some((key.clone(), (!tried.defeats_a_cache()).then(|| tried.conditions(&others[&tried.edit]))))
     });
-    let conditions: HashMap<_, String> = conditions.collect();
+    let conditions: HashMap<_, Option<String>> = conditions.collect();
     for (system, finding) in findings {
-        if let (Some(text), Some(fix)) = (conditions.get(&key(system, finding)), &mut finding.fix) {
-            fix.text.push_str(text);
+        match (conditions.get(&key(system, finding)), &mut finding.fix) {
+            (Some(Some(text)), Some(fix)) => fix.text.push_str(text),
+            (Some(None), fix) => *fix = None,
+            _ => {}
         }
     }
+}
+
+/// Equal for findings that need one trial between them.
+fn key(system: &str, finding: &Finding) -> (String, String, String, Option<Place>) {
+    let corrections = finding.fix.as_ref().map(|fix| &fix.corrections);
+    (system.to_owned(), format!("{} {corrections:?}", finding.id), finding.subject.clone(), finding.place.clone())
 }
 
 /// What the change that was made for the finding `fixed` brings, the worst first.
@@ -300,7 +307,9 @@ impl Tried<'_> {
             // Without a line of their own files, variants keep the same advice and are reported together.
             let place = new.place.as_ref().filter(|place| self.finding.place.as_ref().is_none_or(|own| own.file != place.file));
             let place = place.map(|place| format!(" ({})", Place { column: 0, ..place.clone() })).unwrap_or_default();
-            let fix = new.fix.as_ref().map(|fix| format!(" {}", self.site.reader.redactor.text(&fix.text))).unwrap_or_default();
+            // The rule might advise against the value that the guarantee asks for.
+            let fix = new.fix.as_ref().filter(|_| !is_correction(self.finding));
+            let fix = fix.map(|fix| format!(" {}", self.site.reader.redactor.text(&fix.text))).unwrap_or_default();
             format!(" That alone brings {}{place}: {}{fix}", new.id, new.text)
         });
         let name = |site: &Site<'_>| {
@@ -327,6 +336,11 @@ impl Tried<'_> {
             (None, None) => None,
         };
         own.chain(shared).collect()
+    }
+
+    /// Whether it turns eviction off in a Redis that needs it, so that the next advice would undo it.
+    fn defeats_a_cache(&self) -> bool {
+        category(&self.finding.id) == Category::Eviction && self.brings.iter().any(|new| category(&new.id) == Category::CacheNeed)
     }
 
     fn turns_eviction_on(&self) -> bool {

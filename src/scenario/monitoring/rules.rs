@@ -58,6 +58,10 @@ impl Rule {
             && bound.is_some_and(|bound| bound > 1.0)
     }
 
+    pub(super) fn query(&self) -> &str {
+        self.json["expr"].as_str().unwrap_or_default()
+    }
+
     /// Its `for`, as it is written and as a time.
     pub(crate) fn pending(&self) -> Option<(&str, Duration)> {
         const UNITS: [(&str, u64); 7] = [("ms", 0), ("s", 1), ("m", 60), ("h", 3600), ("d", 86_400), ("w", 604_800), ("y", 31_536_000)];

@@ -8,12 +8,16 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct Blame {
     pub(crate) text: String,
-    pub(crate) change: String,
+    pub(crate) change: Option<String>,
     pub(crate) place: Option<Place>,
 }
 
 impl Blame {
-    fn of(alert: &Rule, text: &str, change: String) -> Self {
+    pub(crate) fn of_firing(alert: &Rule, change: Option<String>) -> Self {
+        Self { text: format!("an alert fires: {}", alert.name), change, place: Some(alert.place.clone()) }
+    }
+
+    fn of(alert: &Rule, text: &str, change: Option<String>) -> Self {
         Self { text: format!("{} does not fire: {text}", alert.name), change, place: Some(alert.place.clone()) }
     }
 }
@@ -27,7 +31,11 @@ pub(crate) fn wrong_labels<'s>(owner: &str, place: &Place, selector: &Selector, 
             (_, "") => (format!("no label {label}"), format!("In {owner}, remove the matcher for `{label}`.")),
             _ => (format!("{label}={value:?}"), format!("In {owner}, let the matcher for `{label}` accept {value:?}.")),
         };
-        Blame { text: format!("`{selector}` of {owner} misses the series, which has {has}"), change, place: Some(place.clone()) }
+        Blame {
+            text: format!("`{selector}` of {owner} misses the series, which has {has}"),
+            change: Some(change),
+            place: Some(place.clone()),
+        }
     };
     selector.missed_labels(series).into_iter().map(blame).collect()
 }
@@ -61,14 +69,24 @@ pub(crate) fn why_silent(rules: &[Rule], course: &Course, what: &str, longest: D
         }
         if let Some((written, _)) = alert.pending().filter(|(_, time)| *time > longest) {
             let change = format!("Lower the `for` of {} to {}m.", alert.name, longest.as_secs() / 60);
-            all.push(Blame::of(alert, &format!("it waits for {written}"), change));
+            all.push(Blame::of(alert, &format!("it waits for {written}"), Some(change)));
         }
         if all.len() == known {
-            let change = format!("Correct the threshold or the range in the `expr` of {}.", alert.name);
+            let change = missing_rate(&parts);
             all.push(Blame::of(alert, &format!("its `expr` is not true in time at {what}"), change));
         }
     }
     if all.is_empty() { Vec::from_iter(missing_alert(rules, course, what)) } else { all }
+}
+
+/// The change for an alert that divides counters as they are. Any other wrong `expr` has too many possible corrections.
+fn missing_rate(parts: &[&Rule]) -> Option<String> {
+    if parts.iter().any(|rule| rule.query().contains('[') || rule.query().contains(" offset ")) {
+        return None;
+    }
+    let is_of_counters = |rule: &Rule| rule.selectors.len() > 1 && rule.selectors.iter().all(|one| one.name().ends_with("_total"));
+    let ratio = parts.iter().find(|rule| rule.query().contains('/') && is_of_counters(rule))?;
+    Some(format!("In {}, put each counter into `rate(…[5m])`. Without it, the ratio is the average since the start.", ratio.name))
 }
 
 /// No alert reads a metric that shows the change.
@@ -83,10 +101,10 @@ fn missing_alert(rules: &[Rule], course: &Course, what: &str) -> Option<Blame> {
     let reads_redis_up = |rule: &&Rule| rule.is_alert && rule.selectors.iter().any(|selector| selector.name() == "redis_up");
     if let Some(alert) = rules.iter().find(reads_redis_up).filter(|_| signal.name() == "up") {
         let change = format!("Add `or {query}` to the `expr` of {}.", alert.name);
-        return Some(Blame::of(alert, "without a scrape `redis_up` has no value, and only `up` shows that", change));
+        return Some(Blame::of(alert, "without a scrape `redis_up` has no value, and only `up` shows that", Some(change)));
     }
     let text = format!("no alert reads `{}`, which shows {what}", signal.name());
-    Some(Blame { text, change: format!("Add an alert on `{query}`."), place: None })
+    Some(Blame { text, change: Some(format!("Add an alert on `{query}`.")), place: None })
 }
 
 /// The change for an alert that fires before `shortest` has passed.
@@ -120,7 +138,7 @@ mod tests {
     #[case::job("redis_up{job='x'} == 0", "1m", Trouble::Silent, &["In A, let the matcher for `job` accept \"m\"."])]
     #[case::recorded("alive == 0", "1m", Trouble::Silent, &["In alive, let the matcher for `job` accept \"m\"."])]
     #[case::two("redis_up{team=~'a|b'} == 0", "1m30s", Trouble::Silent, &["In A, remove the matcher for `team`.", "Lower the `for` of A to 1m."])]
-    #[case::threshold("redis_up < 0", "60s", Trouble::Silent, &["Correct the threshold or the range in the `expr` of A."])]
+    #[case::threshold("redis_up < 0", "60s", Trouble::Silent, &[])]
     #[case::gone("redis_up == 0", "1m", Trouble::Gone, &["Add `or up{job=\"m\"} == 0` to the `expr` of A."])]
     #[case::none("redis_connected_clients > 9", "1m", Trouble::Silent, &["Add an alert on `redis_up == 0`."])]
     fn the_change_is_for_the_term_that_fails(
@@ -131,7 +149,15 @@ mod tests {
     ) {
         let course = Course::into_trouble(&[Labels::from([("job".to_owned(), "m".to_owned())])], trouble);
         let blames = why_silent(&rules(query, pending), &course, "it", MINUTE);
-        assert_eq!(blames.iter().map(|blame| blame.change.as_str()).collect::<Vec<_>>(), expected);
+        assert_eq!(blames.iter().filter_map(|blame| blame.change.as_deref()).collect::<Vec<_>>(), expected);
+    }
+
+    #[rstest]
+    #[case("misses_total / hits_total > 0.5", true)]
+    #[case("rate(misses_total[5m]) / rate(hits_total[5m]) > 0.5", false)]
+    #[case("used_bytes / max_bytes > 0.5", false)]
+    fn only_a_ratio_of_bare_counters_lacks_a_rate(#[case] query: &str, #[case] lacks_it: bool) {
+        assert_eq!(missing_rate(&[&rules(query, "1m")[1]]).is_some(), lacks_it);
     }
 
     #[rstest]

@@ -53,7 +53,7 @@ async fn first_violation(scenario: &Scenario, first: usize, world: &mut World) -
         let step = BoundStep::of(&scenario.steps[index]).ok().flatten()?;
         world.go_to(index);
         let Err(failure) = step.call(world).await else { continue };
-        let failure = explain(world, &step, failure);
+        let failure = explain(world, &step, failure).await;
         if failure.is_violation()
             && let Err(failure) = recommendations::warn_if_recommended(world, failure)
         {

@@ -36,10 +36,11 @@ pub(crate) async fn add_other_findings(verdict: &mut Verdict, subject: &Subject,
         let redis = rules::concerned(&roles, &finding).next();
         if let Some((releases, redis)) = subject.releases().filter(|releases| !releases.is_empty()).zip(redis) {
             let facts = rules::Facts { set: &index, roles: &roles, redis, usage: &subject.config.usage(&applications, redis) };
-            Box::pin(rules::advise_values(&facts, releases, &mut finding, redactor)).await;
+            let of_values = Box::pin(rules::advise_values(&facts, releases, &mut finding, redactor)).await;
+            finding.move_to(of_values);
         }
-        let file = finding.place.as_ref().map_or(subject.system.manifests.as_path(), |place| place.file.as_path());
-        finding.accepted = subject.config.acceptance(&finding.id, file).map(|acceptance| acceptance.reason.clone());
+        let acceptance = finding.files(&subject.system.manifests).find_map(|file| subject.config.acceptance(&finding.id, file));
+        finding.accepted = acceptance.map(|acceptance| acceptance.reason.clone());
         if finding.accepted.is_some() || !is_whole {
             finding.severity = Severity::Warning;
         }

@@ -38,7 +38,7 @@ impl Runner {
             end.record_step(scenario, step_index, began.elapsed());
             end.record_checks(saw::take(world));
             if let Err(failure) = result
-                && fail_or_warn(scenario, step_index, explain(world, step, failure), world, &mut end).is_break()
+                && fail_or_warn(scenario, step_index, explain(world, step, failure).await, world, &mut end).is_break()
             {
                 break;
             }
@@ -112,8 +112,8 @@ fn end_of_draft(scenario: &Scenario) -> End {
 }
 
 /// The failure in the light of the stand-ins, with the fix that its step names.
-pub(super) fn explain(world: &World, step: &BoundStep, failure: Failure) -> Failure {
-    with_fix(world, step, world.explained(failure))
+pub(super) async fn explain(world: &World, step: &BoundStep, failure: Failure) -> Failure {
+    with_fix(world, step, world.explained(failure)).await
 }
 
 /// Ends the scenario with the failure, unless the step is only recommended. Says whether the next step runs.

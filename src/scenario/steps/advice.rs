@@ -1,20 +1,23 @@
 //! The line and the change for a step that failed.
 //!
-//! A step names its changes in the last lines of its doc comment, each behind `Fix:`, or `Unsafe fix:` if rolling it out can lose data.
+//! The rules come first. Then comes what the step attached where it saw the fault: a correction, which must pass the guard, or a sentence.
+//!
+//! A sentence that is right for every way in which the step can fail ends its doc comment, behind `Fix:` or `Unsafe fix:`.
 //! `{1}` stands for the first parameter of the step. A change that fits only some deployments has conditions, whose terms are in
-//! [`super::traits`]: `Fix with Sentinels, without probes:`. `Fix otherwise:` applies if no earlier change does.
+//! [`super::traits`]: `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no earlier change does.
 
 use crate::{
-    manifest::{Place, compose::in_compose_words},
+    manifest::{Index, Place, Roles, compose::in_compose_words, roles::Redis},
+    rules::{self, Facts},
     scenario::{
         case::Case,
         steps::{
-            BoundStep, Failure, World,
+            BoundStep, Circumstance, Failure, World,
             phrase::{Change, doc_comment, split},
-            traits::Traits,
+            traits::{Seen, Traits},
         },
     },
-    verdicts::finding::{Finding, Fix},
+    verdicts::finding::{Correction, Finding, Fix},
 };
 
 const OTHERWISE: &str = "otherwise";
@@ -38,7 +41,8 @@ impl World {
     /// Without a line of its own, a failure points at the container of Redis.
     pub(crate) fn advice(&self, failure: &Failure) -> Advice {
         let place = failure.places().first().cloned().or_else(|| self.stage.place_of_field(""));
-        Advice { fix: failure.fix().cloned(), place }
+        let of_crash = failure.cause().and_then(|cause| rules::crash::advice(&cause.last_words.join("\n")));
+        Advice { fix: failure.fix().cloned().or(of_crash.map(|text| Fix::advice(text, true))), place }
     }
 
     /// The changes that fit this deployment, as one fix.
@@ -46,8 +50,8 @@ impl World {
         let (Ok(set), Ok(roles), Ok(redis)) = (self.stage.set(), self.stage.roles(), self.stage.redis()) else {
             return fitting(changes, |_| false);
         };
-        let has_lasting_fault = self.engine.run.as_ref().is_some_and(|run| run.has_lasting_fault());
-        let traits = Traits { set: &set, roles: &roles, redis: &redis, has_lasting_fault };
+        let seen = self.engine.run.as_deref().map(Seen::of).unwrap_or_default();
+        let traits = Traits { set: &set, roles: &roles, redis: &redis, seen };
         let fix = fitting(changes, |condition| traits.meets(condition) == Some(true))?;
         Some(if redis.of_compose { Fix { text: in_compose_words(&fix.text), ..fix } } else { fix })
     }
@@ -64,10 +68,41 @@ fn fitting(changes: &[Change], holds: impl Fn(&str) -> bool) -> Option<Fix> {
 }
 
 /// The failure of the present step with its fix: that of its definition, else its own, else that of its doc comment.
-pub(crate) fn with_fix(world: &World, step: &BoundStep, failure: Failure) -> Failure {
+pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) -> Failure {
     let lines = world.stage.case.scenario.steps.fixes(world.step).iter();
     let defined: Vec<_> = lines.map(|line| Change { conditions: Vec::new(), fix: Fix::advice(line.text.clone(), line.is_safe) }).collect();
-    failure.rather_fixed_by(world.fitting(&defined)).or_fixed_by(world.fitting(&fix_of_step(step)))
+    let failure = failure.rather_fixed_by(world.fitting(&defined));
+    // The failure of an inner step has its advice already.
+    if let Some(asked) = failure.fix().filter(|fix| !fix.corrections.is_empty() && fix.corrected_redis.is_none()) {
+        let (fix, place) = Box::pin(advise_corrections(world, asked, failure.places().first())).await.unzip();
+        return failure.with_advice(fix, place.flatten());
+    }
+    let has_other_cause = !failure.findings().is_empty() || failure.is_blocked() || failure.is_due_to(Circumstance::BuildError);
+    if has_other_cause { failure } else { failure.or_fixed_by(world.fitting(&fix_of_step(step))) }
+}
+
+async fn advise_corrections(world: &World, asked: &Fix, place: Option<&Place>) -> Option<(Fix, Option<Place>)> {
+    let stage = &world.stage;
+    let set = stage.written().ok()?;
+    let roles = Roles::of(&set);
+    let redis = corrected_redis(world, &roles, asked.corrections.first()?, place)?;
+    let usage = stage.usage(stage.applications().ok()?.as_ref(), redis);
+    let facts = Facts { set: &Index::of(&set), roles: &roles, redis, usage: &usage };
+    let releases = stage.case.subject.releases();
+    let (fix, place) = rules::advise_corrections(&facts, asked, place.cloned(), releases, stage.evidence().redactor()).await?;
+    Some((Fix { corrected_redis: Some(redis.server.id.workload.to_string()), ..fix }, place))
+}
+
+/// The Redis that has the wrong value, preferably the one under test.
+fn corrected_redis<'r>(world: &World, roles: &'r Roles, correction: &Correction, place: Option<&Place>) -> Option<&'r Redis> {
+    let tested = world.stage.redis().ok().map(|redis| redis.workload);
+    let mut all: Vec<&Redis> = roles.redis.iter().collect();
+    all.sort_by_key(|redis| Some(&redis.server.id.workload) != tested.as_ref());
+    match correction {
+        Correction::Setting { name, .. } if rules::is_of_sentinel(name) => all.first().copied(),
+        Correction::Setting { name, .. } => all.into_iter().find(|redis| Some(&redis.server.place_of_setting(name)) == place),
+        Correction::Field { object, .. } => all.into_iter().min_by_key(|redis| redis.server.id.workload != *object),
+    }
 }
 
 /// The changes that the step names, with its parameters filled in.
@@ -90,23 +125,10 @@ mod tests {
     use crate::{
         manifest::{ManifestSet, Roles},
         plan::spec::Document,
-        scenario::steps::{phrase::phrases, stage::workload::Redis, words::Check},
+        scenario::steps::{phrase::phrases, stage::workload::Redis},
     };
-    use cucumber::{gherkin::StepType, step::Location};
+    use cucumber::step::Location;
     use std::path::Path;
-
-    /// These cannot fail, test the document or the cluster and not the manifests, or leave the change to the rules.
-    const WITHOUT_FIX: [&str; 9] = [
-        "the rest is only recommended",
-        "refutes the document",
-        "does not start",
-        "the report shows how many",
-        "acknowledged writes are lost",
-        "there is no finding",
-        "as far as the manifests promise",
-        "every application reaches Redis",
-        "the Redis pod waits for its claim",
-    ];
 
     const SINGLE: &str = "apiVersion: apps/v1
 kind: StatefulSet
@@ -117,11 +139,11 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
     fn with_traits<T>(manifests: &str, ask: impl FnOnce(&Traits<'_>) -> T) -> T {
         let set = ManifestSet::parse(manifests, "a.yaml").expect("manifests");
         let redis = Redis::in_set(&set, None).unwrap_or_else(|failure| panic!("{failure}"));
-        ask(&Traits { set: &set, roles: &Roles::of(&set), redis: &redis, has_lasting_fault: false })
+        ask(&Traits { set: &set, roles: &Roles::of(&set), redis: &redis, seen: Seen::default() })
     }
 
     #[rstest::rstest]
-    #[case::lacks_it("Fix with Sentinels: A. Fix with probes: B. Fix without failover: C.", Some(("C.", true)))]
+    #[case::lacks_it("Fix with Sentinels: A. Fix with a budget: B. Fix without failover: C.", Some(("C.", true)))]
     #[case::has_it("Fix without `appendonly yes`: A. Unsafe fix without `maxmemory`: B. Fix: C.", Some(("B. C.", false)))]
     #[case::all_conditions("Fix with `appendonly`, with `/livenessProbe`: A. Fix otherwise: B: b.", Some(("B: b.", true)))]
     #[case::no_fallback("Fix with `/image`: A. Fix otherwise: B.", Some(("A.", true)))]
@@ -151,18 +173,13 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
     }
 
     #[test]
-    fn every_check_of_the_built_in_features_names_a_change() {
+    fn every_parameter_of_a_change_is_filled_in() {
         let features = Document::read_all(&Path::new(env!("CARGO_MANIFEST_DIR")).join("features")).expect("features");
         let scenarios = features.iter().flat_map(|feature| &feature.guarantees).flat_map(|guarantee| &guarantee.scenarios);
         let mut steps: Vec<_> = scenarios.flat_map(|scenario| &scenario.steps).collect();
         steps.retain(|step| {
-            // The general check makes its change from its parameters.
-            if Check::of_step(&step.value).is_some() {
-                return false;
-            }
             let changes = fix_of_step(&BoundStep::of(step).expect("one function").expect("a function"));
-            let needs_change = step.ty == StepType::Then && !WITHOUT_FIX.iter().any(|words| step.value.contains(words));
-            changes.iter().any(|change| change.fix.text.contains('{')) || changes.is_empty() && needs_change
+            changes.iter().any(|change| change.fix.text.contains('{'))
         });
         assert_eq!(steps.iter().map(|step| step.value.as_str()).collect::<Vec<_>>(), [""; 0]);
     }

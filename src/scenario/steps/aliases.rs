@@ -14,10 +14,6 @@ async fn clients_have_written_to_it(world: &mut World) -> Step {
 }
 
 /// Same as `Redis is ready within 60 seconds`.
-/// Fix with probes, without a lasting fault: Shorten the delays of the probes, and let the readiness probe pass once Redis answers.
-/// Fix with a start script, without a lasting fault: Shorten any wait in the start script.
-/// Fix with a lasting fault: Heal the fault in an earlier step, or expect only that Redis recovers.
-/// Fix otherwise: Check the pod's events and log in the evidence, and correct what holds it back.
 #[then(expr = "Redis is ready again within {int} seconds")]
 async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
     world.premise_of_change();
@@ -25,10 +21,6 @@ async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
 }
 
 /// Same as `no acknowledged writes are lost`.
-/// Unsafe fix without a persistent volume: Keep the data directory on a persistent volume.
-/// Unsafe fix without `appendonly yes`: Set `appendonly yes`.
-/// Fix without `appendfsync always`: Set `appendfsync always`.
-/// Fix with replicas: Let clients confirm their writes with `WAIT`.
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> Step {
     let (ledger, comparison) = world.comparison().await?;

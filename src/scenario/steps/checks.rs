@@ -18,7 +18,6 @@ use cucumber::{
 };
 
 /// Asks the master, or with `CONFIG` and `ACL` each master. A list has spaces between its items; an error counts by its first word.
-/// Unsafe fix: Change the setting or ACL rule behind `{1}`, so that it gives `{2}`.
 #[given(expr = "Redis answers {string} with {string}")]
 #[then(expr = "Redis answers {string} with {string}")]
 async fn redis_answers(world: &mut World, step: &gherkin::Step, command: String, expected: String) -> Step {

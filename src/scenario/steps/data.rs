@@ -353,10 +353,6 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
 
 declare!(little_is_lost: LimitsLoss);
 /// Each fault may lose the writes of this time. A bound above 30 seconds is judged by the save rules and a shortened run.
-/// Fix with failover, without `min-replicas-to-write`: Set `min-replicas-to-write 1`, with a low `min-replicas-max-lag`.
-/// Fix with failover, with `min-replicas-to-write`: Lower `min-replicas-max-lag`.
-/// Unsafe fix without failover, without `appendonly yes`: Set `appendonly yes`.
-/// Fix without failover, without `appendfsync always`: Set `appendfsync always`.
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     if world.data.aged_for.is_some_and(|aged| aged < limit.0) {
@@ -386,11 +382,8 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
 }
 
 /// Waits until the clients write again and stops them. Fails if any fault kept them from writing for longer than this.
-/// Fix with probes, without a lasting fault: Shorten the delays of the probes.
-/// Fix with Sentinels: Lower `down-after-milliseconds`.
-/// Fix with a cluster: Lower `cluster-node-timeout`.
-/// Fix without failover, without replicas: Add a replica and automatic failover, so that clients need not wait for this Redis.
-/// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
+/// Fix with a lasting fault, without failover, without replicas: Add a replica and automatic failover.
+/// Fix with a lasting fault, without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "the outage lasts at most {duration}")]
 async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
     let run = world.run().await?;
@@ -402,7 +395,6 @@ async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
 }
 
 /// Checks that background writes failed for a while and then succeeded again, or that the new pod took over without a gap.
-/// Fix: Run one Redis, behind a Service that selects only its pod.
 #[then("clients were without Redis until the new pod was ready")]
 async fn clients_were_without_redis(world: &mut World) -> Step {
     let ledger = world.ledger().await?;
@@ -414,9 +406,8 @@ async fn clients_were_without_redis(world: &mut World) -> Step {
 }
 
 /// Fails if clients reached more than one Redis at the same time, for example two pods behind one Service.
-/// Unsafe fix with replicas: Set `replicas: 1`.
+/// Unsafe fix with several pods, without failover: Set `replicas: 1`.
 /// Fix with a rolling update: Set `strategy.type` to `Recreate`.
-/// Fix otherwise: Run Redis in a StatefulSet, which starts a new pod only after the old one has ended.
 #[then("only one Redis answered at any time")]
 async fn one_single_redis_answered(world: &mut World) -> Step {
     let (ledger, view) = (world.ledger().await?, world.run().await?.poll().await?);

@@ -6,7 +6,7 @@ use crate::{
     targets::{Capability, TargetError, Unsupported},
     verdicts::{
         Cause, Outcome,
-        finding::{Finding, Fix},
+        finding::{Correction, Finding, Fix},
     },
 };
 use std::fmt;
@@ -168,6 +168,27 @@ impl Failure {
     /// The same for a change whose rollout can lose data.
     pub(crate) fn unsafely_fixed_by(self, change: impl Into<String>) -> Self {
         self.or_fixed_by(Some(Fix::advice(change.into(), false)))
+    }
+
+    /// Asks for an edit. It becomes advice only if it passes the guard.
+    pub(super) fn corrected_by(self, correction: Option<Correction>) -> Self {
+        self.or_fixed_by(correction.map(|correction| Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) }))
+    }
+
+    /// The same for a setting of the server that the failure points to.
+    pub(super) fn needing_setting(self, name: &str, value: &str) -> Self {
+        self.corrected_by(Some(Correction::Setting { name: name.into(), value: value.into() }))
+    }
+
+    /// Replaces its corrections by their advice, and its first line by the one to edit.
+    pub(super) fn with_advice(mut self, fix: Option<Fix>, place: Option<Place>) -> Self {
+        if let (Why::Violated(text), Some(old), Some(new)) = (&mut self.why, self.places.first_mut(), place) {
+            if let Some(seen) = text.strip_suffix(&format!(", at {old}")) {
+                *text = format!("{seen}, at {new}");
+            }
+            *old = new;
+        }
+        Self { fix: fix.map(Box::new), ..self }
     }
 
     /// An earlier change stays. A container that does not start gets none: the step never came to its own check.

@@ -23,6 +23,7 @@ use crate::{
     },
     survival::{run::peers, traffic::HttpRequest},
     targets::Capability,
+    verdicts::finding::Fix,
 };
 use cucumber::{gherkin, given, then, when};
 use std::{collections::BTreeSet, time::Duration};
@@ -49,7 +50,7 @@ impl From<PromtoolError> for Failure {
 
 impl From<Blame> for Failure {
     fn from(blame: Blame) -> Self {
-        Self::violated(blame.text).pointing_to(blame.place).fixed_by(blame.change)
+        Self::violated(blame.text).pointing_to(blame.place).or_fixed_by(blame.change.map(|change| Fix::advice(change, true)))
     }
 }
 
@@ -116,11 +117,10 @@ impl Stage {
     }
 
     /// No alert may fire on these simulated metrics until `end`. `change` gives the fix for one that does.
-    async fn alerts_are_silent(&self, course: &Course, end: Duration, change: impl Fn(&Rule) -> String) -> Step {
+    async fn alerts_are_silent(&self, course: &Course, end: Duration, change: impl Fn(&Rule) -> Option<String>) -> Step {
         let rules = self.rules()?;
         let Some(seen) = evaluate(self.built_ins(), &rules, course, Expected::Silence(end)).await? else { return Ok(()) };
-        let fires =
-            |alert: &Rule| Failure::violated_at(alert.place.clone(), format!("an alert fires: {}", alert.name)).fixed_by(change(alert));
+        let fires = |alert: &Rule| Failure::from(Blame::of_firing(alert, change(alert)));
         Failure::all(rules.iter().filter(|rule| rule.is_alert && has_fired(rule, &seen)).map(fires))?;
         Err(Failure::violated(format!("an alert fires: {seen}")))
     }
@@ -223,8 +223,6 @@ async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
 }
 
 /// Reads the metrics of every exporter, in the pods of Redis or in its own. Each must report `redis_up 1`.
-/// Fix with a password: Correct the address or the password that the exporter gets. `REDIS_PASSWORD` holds the password itself.
-/// Fix otherwise: Correct the address that the exporter gets.
 #[then("each exporter says that its Redis is up")]
 async fn each_redis_is_up(world: &mut World) -> Step {
     let (exporters, mut failures) = (world.stage.exporters()?, Vec::new());
@@ -235,7 +233,9 @@ async fn each_redis_is_up(world: &mut World) -> Step {
             let why = of("redis_exporter_last_scrape_error").map_or("", |error| error.label("err"));
             let seen = format!("the exporter of {} shows redis_up {}: {why}", up.label("pod"), up.value);
             let exporter = exporters.iter().find(|exporter| exporter.id.name == up.label("container")).or(exporters.first());
-            failures.push(Failure::violated(seen).pointing_to(exporter.map(|exporter| exporter.id.place.clone())));
+            let failure = Failure::violated(seen).pointing_to(exporter.map(|exporter| exporter.id.place.clone()));
+            let change = "Give the exporter the address, TLS options and login of Redis. `REDIS_PASSWORD` holds the password itself.";
+            failures.push(if world.fault.began.is_none() { failure.fixed_by(change) } else { failure });
         }
         if let Some(build) = of("redis_exporter_build_info") {
             world.stage.note(format!("exporter {}", build.label("version")));
@@ -245,7 +245,7 @@ async fn each_redis_is_up(world: &mut World) -> Step {
 }
 
 /// Checks that a ServiceMonitor in the manifests selects every exporter that runs beside Redis.
-/// Fix: Let a `ServiceMonitor` select the exporter's Service, and use the name that this Service gives the port.
+/// Fix: Let a `ServiceMonitor` select the exporter's Service, with that Service's name for the port and the exporter's path and scheme.
 #[then("a ServiceMonitor selects each exporter")]
 async fn a_monitor_leads_to_each(world: &mut World) -> Step {
     let set = world.stage.set()?;
@@ -256,7 +256,6 @@ async fn a_monitor_leads_to_each(world: &mut World) -> Step {
 }
 
 /// Searches the exporters' output for each metric in the alert rules. An alert on metrics from elsewhere counts as not asked.
-/// Fix: Correct the metric's name and labels in the alert to those that the exporter shows.
 #[then("every metric in the alerts comes from an exporter or from the cache client")]
 async fn the_series_of_alerts_exist(world: &mut World) -> Step {
     let rules = world.stage.rules()?;
@@ -272,7 +271,6 @@ async fn the_series_of_alerts_exist(world: &mut World) -> Step {
 }
 
 /// Searches the exporters' output for each metric in the Grafana dashboards. A panel on metrics from elsewhere counts as not asked.
-/// Fix: Correct the metric's name and labels in the panel to those that the exporter shows.
 #[then("every metric in the dashboard comes from an exporter or from the cache client")]
 async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
     let (mut asked, dashboards) = (Vec::new(), world.stage.dashboards()?);
@@ -350,7 +348,6 @@ async fn the_client_is_scraped(world: &mut World) -> Step {
 }
 
 /// Simulates each failure at its worst. Every alert must fire at least once. One whose metrics are not simulated counts as not asked.
-/// Fix: Correct the `expr` of this alert, or remove it.
 #[then("each alert can fire")]
 async fn each_alert_can_fire(world: &mut World) -> Step {
     let built_ins = world.stage.built_ins();
@@ -403,19 +400,16 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
 }
 
 /// Tests the alert rules with simulated metrics in which one value is at this level, such as `90 percent of maxmemory in use`.
-/// Fix: Move the threshold in the alert's `expr`, so that it is false at {1} {2}.
 #[then(expr = "no alert fires at {int} {}")]
 async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step {
     let measured: Measure = measure.parse().map_err(Failure::broken)?;
     let course = Course::constant(world.stage.built_ins(), &world.stage.targets()?, measured, value.into());
     let is_watched = world.stage.rules()?.iter().any(|rule| course.series().any(|series| rule.reads(series)));
     world.premise(Premise::AtLeastOne("alert on simulated metrics"), is_watched);
-    let change = |alert: &Rule| format!("Move the threshold in the `expr` of {}, so that it is false at {value} {measure}.", alert.name);
-    world.stage.alerts_are_silent(&course, Course::CHANGE + Course::REST, change).await
+    world.stage.alerts_are_silent(&course, Course::CHANGE + Course::REST, |_| None).await
 }
 
 /// Simulates metrics that reach this level, such as `91 percent of maxmemory in use`. An alert must fire in time.
-/// Fix: Write an alert whose `expr` is true at {2} {3}, with a `for` below {1}m.
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
 async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> Step {
     let measured: Measure = measure.parse().map_err(Failure::broken)?;
@@ -424,13 +418,12 @@ async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: Str
 }
 
 /// Simulates `a Redis that does not answer its exporter`, `a pod that answers no scrape` or `a replica without its master`.
-/// Fix without replicas: Run a replica, or take this guarantee out of the document.
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]
 async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> Step {
     let simulated: Trouble = trouble.parse().map_err(Failure::broken)?;
     let course = Course::failing(world.stage.built_ins(), &world.stage.targets()?, simulated);
     let after = Duration::from_mins(after.into());
-    world.stage.alerts_are_silent(&course, Course::CHANGE + after - Course::STEP, |alert| why_early(alert, after)).await?;
+    world.stage.alerts_are_silent(&course, Course::CHANGE + after - Course::STEP, |alert| Some(why_early(alert, after))).await?;
     world.stage.an_alert_fires(&course, &trouble, after + EVALUATION).await
 }
 
@@ -491,8 +484,7 @@ async fn stay_silent(world: &mut World, name: Option<&str>, time: Option<Duratio
     alerts.retain(|inputs| name.is_none_or(|name| inputs.alert.name == name) && course.series().any(|series| inputs.reads(series)));
     let longest = alerts.iter().filter_map(|inputs| inputs.alert.pending()).map(|(_, time)| time).max().unwrap_or_default();
     if let Some(first) = firing(&rules, &alerts, &course, time.unwrap_or(longest.saturating_add(Course::REST))).await?.first() {
-        let failure = Failure::violated_at(first.place.clone(), format!("an alert fires: {}", first.name));
-        return Err(failure.fixed_by(format!("Move the threshold in the `expr` of {}, or raise its `for`.", first.name)));
+        return Err(Blame::of_firing(first, None).into());
     }
     let unstated: Vec<_> = alerts.iter().filter_map(|inputs| Some((&inputs.alert.name, needs(inputs.missed.first()?)))).collect();
     if unstated.len() == alerts.len() {
@@ -546,7 +538,6 @@ async fn the_metric_rises(world: &mut World, series: String, amount: f64, time: 
 }
 
 /// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is simulated, and counts from their change.
-/// Fix: Let the `expr` of {1} be true for these metrics, with a `for` of at most {2}.
 #[then(expr = "the alert {string} fires within {duration}")]
 async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> Step {
     let (course, mut rules) = stated_metrics_and_rules(world, Some(&name))?;
@@ -570,14 +561,12 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
 }
 
 /// The alert must stay silent for this long on the stated metrics. It is not tested unless each metric that it reads has a value.
-/// Fix: Move the threshold in the `expr` of {1}, or raise its `for`.
 #[then(expr = "the alert {string} does not fire within {duration}")]
 async fn the_alert_does_not_fire(world: &mut World, name: String, time: words::Duration) -> Step {
     stay_silent(world, Some(&name), Some(time.0)).await
 }
 
 /// Each alert that reads a stated metric must stay silent for an hour beyond its `for`. A metric that no alert reads tests nothing.
-/// Fix: Move the threshold in the `expr` of the alert, or raise its `for`.
 #[then("no alert fires")]
 async fn no_alert_fires_on_stated_metrics(world: &mut World) -> Step {
     stay_silent(world, None, None).await

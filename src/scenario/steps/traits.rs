@@ -4,9 +4,9 @@
 //! or of its pod, such as `` `/livenessProbe` ``. A setting without a value counts only if it is not 0.
 
 use crate::{
-    manifest::{Index, ManifestSet, Roles, applications::Usage, roles::Sentinel},
-    rules::Facts,
-    scenario::steps::stage::workload::Redis,
+    manifest::{ManifestSet, Roles, roles::Sentinel},
+    scenario::steps::{faults::node::last_victim, stage::workload::Redis, words},
+    survival::run::Run,
 };
 use serde_json::Value;
 
@@ -14,12 +14,38 @@ pub(super) struct Traits<'a> {
     pub(super) set: &'a ManifestSet,
     pub(super) roles: &'a Roles,
     pub(super) redis: &'a Redis,
+    pub(super) seen: Seen,
+}
+
+/// What the run has shown.
+#[derive(Default)]
+pub(super) struct Seen {
     /// A fault has not been healed.
-    pub(super) has_lasting_fault: bool,
+    has_lasting_fault: bool,
+    /// The last fault did not hit the master.
+    has_spared_master: bool,
+    /// It hit the master, whose process still runs.
+    has_interrupted_master: bool,
+    down_after_ms: u64,
+}
+
+impl Seen {
+    pub(super) fn of(run: &Run) -> Self {
+        let view = run.view();
+        let down_after_ms = view.monitors().map(|(_, monitor)| monitor.down_after_ms).min().unwrap_or(0);
+        let mut seen = Self { has_lasting_fault: run.has_lasting_fault(), down_after_ms, ..Self::default() };
+        if let Ok(victim) = last_victim(run) {
+            let was_master = run.observation.borrow().faults.last().is_some_and(|fault| fault.master == victim.pod);
+            let still_runs = victim.run_id.is_some() && view.members.iter().any(|member| member.run_id == victim.run_id);
+            seen.has_spared_master = victim.is_sentinel || !was_master;
+            seen.has_interrupted_master = !seen.has_spared_master && still_runs;
+        }
+        seen
+    }
 }
 
 impl Traits<'_> {
-    /// Whether a condition such as `without probes` holds. `None` if it is not one.
+    /// Whether a condition such as `without a budget` holds. `None` if it is not one.
     pub(super) fn meets(&self, condition: &str) -> Option<bool> {
         match condition.split_once(' ')? {
             ("with", term) => self.has(term),
@@ -33,8 +59,8 @@ impl Traits<'_> {
         if let Some(code) = term.strip_prefix('`').and_then(|rest| rest.strip_suffix('`')) {
             return Some(if code.starts_with('/') { self.field(code).is_some() } else { self.has_setting(code) });
         }
-        if let Some(claim) = term.strip_prefix("the claim ") {
-            return Some(self.redis.claim() == Some(claim));
+        if let Some(time) = term.strip_prefix("Sentinels that wait ") {
+            return Some(time.parse::<words::Duration>().is_ok_and(|time| u128::from(self.seen.down_after_ms) >= time.0.as_millis()));
         }
         Some(match term {
             "Sentinels" => !sentinels.is_empty(),
@@ -42,23 +68,18 @@ impl Traits<'_> {
             "failover" => !sentinels.is_empty() || role.is_cluster(),
             "replicas" => role.server.replicas.is_some_and(|pods| pods > 1) || self.roles.redis.iter().any(|redis| redis.replicates),
             "a majority quorum" => has_majority_quorum(sentinels),
-            // The healthcheck of a Compose service delays nothing.
-            "probes" => {
-                !self.redis.of_compose
-                    && ["/startupProbe", "/readinessProbe", "/livenessProbe"].iter().any(|probe| self.field(probe).is_some())
-            }
-            "a start script" => self.field("/command/0").and_then(Value::as_str).is_some_and(|program| program.ends_with("sh")),
-            "a script that asks the Sentinels" => self.asks_the_sentinels(),
+            "several pods" => role.server.replicas > Some(1),
             "a rolling update" => {
                 self.redis.workload.kind == "Deployment" && self.at("/spec/strategy/type").is_none_or(|kind| kind != "Recreate")
             }
             "a budget" => !role.budgets.is_empty(),
             "a policy" => !role.policies.is_empty(),
             "a password" => role.password.is_some(),
-            "a persistent volume" => role.data.volume.outlives_the_pod(),
             "snapshots" => !role.server.config.saves().is_empty(),
-            "eviction of any key" => role.server.config.value("maxmemory-policy").is_some_and(|policy| policy.starts_with("allkeys-")),
-            "a lasting fault" => self.has_lasting_fault,
+            "ACL users" => self.has_setting("aclfile") || self.has_setting("user"),
+            "a lasting fault" => self.seen.has_lasting_fault,
+            "a spared master" => self.seen.has_spared_master,
+            "an interrupted master" => self.seen.has_interrupted_master,
             _ => return None,
         })
     }
@@ -78,11 +99,6 @@ impl Traits<'_> {
             Some((name, wanted)) => config.value(name).is_some_and(|value| value.eq_ignore_ascii_case(wanted)),
             None => config.value(setting).is_some_and(|value| value != "0"),
         }
-    }
-
-    fn asks_the_sentinels(&self) -> bool {
-        let facts = Facts { set: &Index::of(self.set), roles: self.roles, redis: &self.redis.role, usage: &Usage::default() };
-        facts.lines(&self.redis.role.server).iter().any(|(line, _)| line.to_lowercase().contains("get-master-addr-by-name"))
     }
 }
 

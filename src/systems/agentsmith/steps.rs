@@ -172,19 +172,17 @@ fn submitted(world: &World) -> Step<Job> {
 }
 
 /// Asks the dispatcher for the state of the job from an earlier step. It must be `lost` within 30 seconds.
-/// Fix: Let the dispatcher connect to Redis again, and report a job as lost if its stream is gone.
 #[then("the job in flight is reported lost")]
 async fn the_job_is_reported_lost(world: &mut World) -> Step {
     let dispatcher = dispatcher(world).await?;
     let Err(failure) = dispatcher.wait_for(&submitted(world)?, "lost").await else { return Ok(()) };
     // What keeps the stream is a setting of Redis; what does not notice its loss is the dispatcher.
     let role = world.stage.redis()?.role;
-    let place = if role.server.config.is_on("appendonly", false) || !role.server.config.saves().is_empty() {
-        world.stage.place_of_setting(&["appendonly", "save"])
-    } else {
-        place_of(world, &dispatcher.workload, None)
-    };
-    Err(failure.pointing_to(place))
+    if role.server.config.is_on("appendonly", false) || !role.server.config.saves().is_empty() {
+        return Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly", "save"])));
+    }
+    let change = "Let the dispatcher connect to Redis again, and report a job as lost if its stream is gone.";
+    Err(failure.pointing_to(place_of(world, &dispatcher.workload, None)).fixed_by(change))
 }
 
 /// Where the dispatcher's variable stands that gives it one of these numbers of seconds; its workload where there is none.
@@ -213,13 +211,14 @@ async fn a_job_is_submitted_during_the_outage(world: &mut World) -> Step {
 }
 
 /// Submits another job and waits until it is done. If the dispatcher refuses it, tries again for 30 seconds.
-/// Fix: Let the dispatcher connect to Redis again after an error or a timeout.
 #[then("a new job completes")]
 async fn a_new_job_completes(world: &mut World) -> Step {
     let dispatcher = dispatcher(world).await?;
     // It refuses jobs until it has a new connection.
     let offer = || async { Ok::<_, Failure>(dispatcher.offer(SHORT, OFFERED).await?.map_or_else(Look::NotYet, Look::Ready)) };
     let job = Until::within(ANSWER).every(Duration::from_millis(200)).met("a new job to be taken", offer).await;
+    let change = "Let the dispatcher connect to Redis again after an error or a timeout.";
+    let job = job.map_err(|failure| if world.fault.began.is_some() { failure.fixed_by(change) } else { failure });
     let job = job.map_err(|failure| failure.pointing_to(place_of(world, &dispatcher.workload, None)))?;
     dispatcher.wait_for(&job, "done").await?;
     if let Some(began) = world.fault.began {

@@ -43,6 +43,8 @@ pub struct Config {
     /// Lines that may be anything, each with how many came before it.
     anything: Vec<(usize, Unknown)>,
     lines: usize,
+    /// The length and the start of the longest file. A script may write a short one that includes it.
+    main_file: Option<(usize, Place)>,
 }
 
 /// Gives the parts of a file by its path, each with the place of the line above its first.
@@ -195,9 +197,28 @@ impl Config {
         guard.spend_texts(parts.iter().flat_map(|(text, _)| text.lines()))?;
         self.files.push(path.to_owned());
         for (text, first) in parts {
+            if self.main_file.as_ref().is_none_or(|(length, _)| *length < text.len()) {
+                self.main_file = Some((text.len(), Place { line: first.line.max(1), ..first.clone() }));
+            }
             self.read(&text, &first, false, &guard, open);
         }
         Ok(())
+    }
+
+    /// The line `sentinel NAME …` in force. The quorum is a part of `sentinel monitor`.
+    pub(crate) fn sentinel_option(&self, name: &str) -> Option<&Setting> {
+        let name = if name == "quorum" { "monitor" } else { name };
+        self.settings("sentinel").iter().rfind(|setting| setting.values.first().is_some_and(|first| first == name))
+    }
+
+    /// The line of a setting, or else the config file to add it to.
+    pub(crate) fn place_of(&self, name: &str) -> Option<Place> {
+        let written = self.setting(&name.replace("slave", "replica")).or_else(|| self.sentinel_option(name));
+        written.map(|setting| &setting.place).or(self.main_file()).cloned()
+    }
+
+    pub(crate) fn main_file(&self) -> Option<&Place> {
+        self.main_file.as_ref().map(|(_, place)| place)
     }
 
     /// The names of all settings.

@@ -161,6 +161,11 @@ impl ManifestSet {
 }
 
 impl Server {
+    /// The line to edit for a setting: its own, else the config file, else the container.
+    pub(crate) fn place_of_setting(&self, name: &str) -> Place {
+        self.config.place_of(name).unwrap_or_else(|| self.id.place.clone())
+    }
+
     fn of(set: &Index<'_>, seen: &Seen<'_>, port: u16, config: Config) -> Self {
         let (container, starts) = (&seen.container, seen.start.commands.clone());
         let tls = Tls::of(container, &config);

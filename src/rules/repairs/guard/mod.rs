@@ -100,10 +100,36 @@ pub(crate) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) ->
             return Err(format!("it would change container {} of {key}", container.name()));
         }
     }
+    with_effects(&old, &new, passed)
+}
+
+/// The same for a change of the very setting or field that a step names, which may belong to any workload.
+pub(super) fn judge_correction(before: &ManifestSet, after: &ManifestSet) -> Result<Passed, String> {
+    let indices = [Index::of(before), Index::of(after)];
+    let [old, new] = indices.each_ref().map(|set| Side { set, roles: Roles::of_index(set) });
+    let mut passed = Passed::default();
+    for difference in before.differences(after) {
+        let key = &difference.key;
+        let [old_refusals, new_refusals] = [before, after].map(|set| set.get(key).map(|object| object.refusals().len()));
+        if key.kind == "NetworkPolicy" || difference.pointer.is_empty() || new_refusals > old_refusals {
+            return Err(format!("it would open, replace or break {key}"));
+        }
+        passed.risks.extend(risk::other_claim(&difference));
+    }
+    for redis in &old.roles.redis {
+        let Some(twin) = new.redis(&redis.server) else { continue };
+        passed.risks.extend(risk::lower_memory_limit(redis.memory_limit(old.set), twin.memory_limit(new.set)));
+        passed.risks.extend(risk::other_image(redis, twin));
+    }
+    with_effects(&old, &new, passed)
+}
+
+/// Refuses a change that weakens a server, and adds its risks for the data.
+fn with_effects(old: &Side<'_>, new: &Side<'_>, mut passed: Passed) -> Result<Passed, String> {
     for server in old.roles.servers() {
         let twin =
             new.roles.servers().find(|twin| is_same(twin, server)).ok_or_else(|| format!("{} would run no server", server.id.workload))?;
-        old.weakened(server, &new, twin).map_or(Ok(()), |what| Err(format!("it would weaken {what} of {}", server.id.workload)))?;
+        old.weakened(server, new, twin).map_or(Ok(()), |what| Err(format!("it would weaken {what} of {}", server.id.workload)))?;
     }
     for redis in &old.roles.redis {
         let Some(twin) = new.redis(&redis.server) else { continue };

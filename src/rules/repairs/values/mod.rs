@@ -35,7 +35,8 @@ pub(crate) async fn advise_values(facts: &Facts<'_>, releases: &Releases, findin
     let applied = workload(facts, finding).filter(|_| is_advised(finding))?;
     let values = releases.values_for(applied)?;
     let mut searches = values.searches().await;
-    let key = format!("{} {} {:?}", finding.id, finding.subject, finding.fix.as_ref()?.kind);
+    let fix = finding.fix.as_ref()?;
+    let key = format!("{} {} {:?} {:?}", finding.id, finding.subject, fix.kind, fix.corrections);
     if !searches.found.contains_key(&key) && !searches.budget.is_exhausted {
         searches.budget.resume();
         let found = Box::pin(search(facts, &values, finding, &mut searches)).await;

@@ -3,7 +3,7 @@
 use crate::{
     manifest::{
         Index, Object, Place, Workload, json,
-        network_policy::{Direction, NAMESPACE_NAME, Pod, Term, Unmet},
+        network_policy::{Direction, FIX_FOR_ADDED_LABEL, NAMESPACE_NAME, Pod, Term, Unmet, added_by_kustomization},
         selector,
     },
     scenario::steps::Failure,
@@ -152,6 +152,10 @@ impl Entry<'_> {
 
     fn explain_label(&self, Term { key, text, found }: &Term, field: &str, owner: &str) -> Mismatch {
         let has = found.as_ref().map_or_else(|| format!("no label {key}"), |value| format!("`{key}: {value}`"));
+        if let Some(place) = added_by_kustomization(self.policy, &format!("{}/{field}", self.pointer), key) {
+            let text = format!("the kustomization adds `{text}` to NetworkPolicy {}, and {owner} has {has}", self.policy.name());
+            return Mismatch { text, change: FIX_FOR_ADDED_LABEL.to_owned(), place };
+        }
         let change = match key.as_str() {
             NAMESPACE_NAME => format!("Let the `{field}` select {owner}."),
             _ => format!("Correct the label `{key}` of {owner}, or that term of the `{field}`."),

@@ -112,9 +112,9 @@ async fn the_password_is_no_placeholder(world: &mut World) -> Step {
 }
 
 /// Connects without a password and with a wrong one. Each Redis must refuse both.
-/// Fix without a password: Give the clients a password from a Secret. Then set `requirepass` to it.
-/// Fix without a password, with replicas: Set `masterauth` to it too.
-/// Fix otherwise: Let the password reach every Redis, and give no user `nopass`.
+/// Fix without a password, without ACL users: Give the clients a password from a Secret. Then set `requirepass` to it.
+/// Fix without a password, without ACL users, with replicas: Set `masterauth` to it too.
+/// Fix with ACL users: Give every client a password. Then give the ACL user `default` one, without `nopass`.
 #[then("every Redis refuses clients without the password")]
 async fn every_redis_refuses(world: &mut World) -> Step {
     world.password_is_required().await
@@ -135,7 +135,7 @@ impl World {
                         Answer::Unknown(reason) => return Err(Failure::broken(format!("{} does not answer: {reason}", member.name))),
                         Answer::Value(_) | Answer::Refused(_) => {
                             let failure = Failure::violated(format!("{} answers {} {given}", member.name, command[0]));
-                            failures.push(failure.pointing_to(self.stage.place_of_setting(&["requirepass"])));
+                            failures.push(failure.pointing_to(self.stage.place_of_setting(&["aclfile", "user", "requirepass"])));
                             continue 'members;
                         }
                     }

@@ -85,7 +85,6 @@ fn rule_for_scrapers<'rule>(rules: &'rule [(Place, &Value)], port: u16, known: &
 }
 
 /// Connects from pods with the labels of each workload that uses Redis, and from unrelated pods, which must be kept out.
-/// Fix: Let the network policy admit exactly the workloads that use Redis, each by its labels.
 #[then("only the workloads that use Redis reach it")]
 async fn only_its_clients_reach_redis(world: &mut World) -> Step {
     let (set, redis) = (world.stage.set()?, world.stage.redis()?);
@@ -95,7 +94,6 @@ async fn only_its_clients_reach_redis(world: &mut World) -> Step {
 }
 
 /// This application must reach Redis, Prometheus the exporter, and unrelated pods nothing. Labels are their workloads', or their names.
-/// Fix: Let the network policy admit exactly {1}, Prometheus and the Redis pods, each by labels that its pods have.
 #[then(expr = "only {string} and Prometheus reach the Redis pods")]
 async fn only_it_and_prometheus_reach_redis(world: &mut World, application: String) -> Step {
     let (set, redis, roles) = (world.stage.set()?, world.stage.redis()?, world.stage.roles()?);

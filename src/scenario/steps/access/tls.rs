@@ -105,7 +105,6 @@ fn listening(table: &str) -> BTreeSet<u16> {
 }
 
 /// Tries every open port of each Redis and Sentinel. Clients must get an answer with TLS and none without.
-/// Fix: Set `port 0` and `tls-port` on every server, with a certificate for the names of all pods.
 #[then("no Redis and no Sentinel answers without TLS")]
 async fn nobody_answers_without_tls(world: &mut World) -> Step {
     let (client, place) = (world.client().await?, world.stage.place_of_setting(&["port", "tls-port"]));

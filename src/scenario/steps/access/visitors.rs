@@ -147,7 +147,6 @@ async fn reaches_from(target: &dyn Target, from: &ContainerRef, to: &Endpoint) -
 }
 
 /// Connects from pods with other labels. Needs a table: `namespace`, `label`, `port`, `comes through` (`yes` or `no`).
-/// Fix: Let the ingress rules admit only the peers of the table, each on its ports.
 #[then("new connections reach each Redis pod as listed")]
 async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::Step) -> Step {
     let mut rows = rows(step)?;

@@ -162,8 +162,7 @@ async fn clients_follow(world: &mut World, run: &Run) -> Step {
 }
 
 /// A replica has taken over, and most Sentinels name it. The time counts from the last fault or its healing.
-/// Fix with Sentinels: Lower `down-after-milliseconds`.
-/// Fix with a cluster: Lower `cluster-node-timeout`.
+/// Fix with Sentinels that wait {1}, without a spared master: Lower `down-after-milliseconds` to well below {1}.
 /// Fix without failover, without replicas: Add a replica and automatic failover, so that clients need not wait for this Redis.
 /// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "another Redis is master within {duration}")]
@@ -179,7 +178,6 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
 
 /// Most Sentinels must name a new master in time, by their settings. A master that is back before they miss it tests nothing: use `stopped`.
 /// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
-/// Fix otherwise: Make sure that most Sentinels and a replica outlive the master's pod and reach each other.
 #[given("another Redis is master within the time that the Sentinel settings allow")]
 #[then("another Redis is master within the time that the Sentinel settings allow")]
 async fn another_is_master(world: &mut World) -> Step {
@@ -192,7 +190,6 @@ async fn another_is_master(world: &mut World) -> Step {
 
 /// Either a replica takes over in time, or the old master restarts within `down-after-milliseconds` and stays master.
 /// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
-/// Fix otherwise: Make sure that most Sentinels and a replica outlive the master's pod and reach each other.
 #[then("there is a master again within the time that the Sentinel settings allow")]
 async fn there_is_a_master_again(world: &mut World) -> Step {
     await_any_master(world).await
@@ -200,17 +197,17 @@ async fn there_is_a_master_again(world: &mut World) -> Step {
 
 declare!(the_master_stays: Lasts);
 /// Watches for this long. Fails if the master has changed since the last fault, or since an earlier step saw the new one.
-/// Fix with Sentinels, without a majority quorum: Set the quorum to a majority of the Sentinels.
-/// Fix with Sentinels: Raise `down-after-milliseconds` above the length of the fault.
-/// Fix with a cluster: Raise `cluster-node-timeout` above the length of the fault.
+/// Fix with a spared master, without a majority quorum: Set the quorum to a majority of the Sentinels.
+/// Fix with an interrupted master, with Sentinels: Raise `down-after-milliseconds` above the length of the fault.
+/// Fix with an interrupted master, with a cluster: Raise `cluster-node-timeout` above the length of the fault.
 #[then(expr = "the master stays the same for {duration}")]
 async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
     master_stays(world, time.0).await
 }
 
 /// Fails if another Redis becomes master. Watches for twice `down-after-milliseconds` plus 4 seconds.
-/// Fix with Sentinels, without a majority quorum: Set the quorum to a majority of the Sentinels.
-/// Fix otherwise: Raise `down-after-milliseconds`.
+/// Fix with a spared master, without a majority quorum: Set the quorum to a majority of the Sentinels.
+/// Fix with an interrupted master: Raise `down-after-milliseconds` above the length of the fault.
 #[then("the same Redis stays master for twice as long as a failover takes")]
 async fn the_same_stays_master(world: &mut World) -> Step {
     let time = (sentinels::down_after_time(world).await? + ELECTION) * 2;
@@ -235,7 +232,6 @@ async fn the_master_stands_still(world: &mut World) -> Step {
 }
 
 /// Waits until the failover is over for all Sentinels, not only for most.
-/// Fix: Let the Sentinels reach each other and every Redis at the addresses that these announce.
 #[then("every Sentinel names the new master")]
 async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
     let (limit, run) = (failover_limit(world).await?, world.run().await?);
@@ -250,8 +246,6 @@ async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
 }
 
 /// Checks how long clients could not write. Needs clients that keep writing since before the failover.
-/// Fix: Send clients to the master that the Sentinels name.
-/// Fix with `min-replicas-to-write`: After a failover there is one replica less, and it must still meet `min-replicas-to-write`.
 #[then("clients can write again within that time")]
 async fn clients_write_again(world: &mut World) -> Step {
     let (limit, run) = (failover_limit(world).await?, world.run().await?);
@@ -260,9 +254,6 @@ async fn clients_write_again(world: &mut World) -> Step {
 }
 
 /// Reads back all acknowledged writes. Only the old master's last writes before the fault may be missing.
-/// Fix without a script that asks the Sentinels: Let a Redis that starts ask the Sentinels for the master.
-/// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`.
-/// Fix otherwise: Lower `min-replicas-max-lag`, and let clients confirm their writes with `WAIT`.
 #[then("no write is lost except the last ones to the old master")]
 async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     let run = world.run().await?;
@@ -303,8 +294,6 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
 }
 
 /// The old master must rejoin as a replica, without being master again in between, and hold every acknowledged write.
-/// Fix without a script that asks the Sentinels: At each start, follow the master that `SENTINEL get-master-addr-by-name` names.
-/// Fix otherwise: Let the start script wait for the Sentinels' answer and follow it in every pod, also in the first.
 #[then("the old master rejoins as a replica and has every acknowledged write")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {
     if world.run().await?.observation.borrow().topology == Topology::Cluster {
@@ -316,7 +305,8 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
         return Err(Failure::skipped(format!("{old} restarted before the Sentinels replaced it, so there is no old master")));
     }
     if seen.again_master(&old).is_some() {
-        let failure = Failure::violated(format!("{old} came back as a master before it followed the new one"));
+        let failure = Failure::violated(format!("{old} came back as a master before it followed the new one"))
+            .fixed_by("At each start, wait until the Sentinels name the master, and follow it. Do so in the first pod too.");
         return Err(failure.pointing_to(world.stage.place_of_field("/command")));
     }
     world.stage.note(format!("{old} follows again"));

@@ -3,7 +3,7 @@
 mod eviction;
 mod failover;
 mod long_bound;
-mod node;
+pub(super) mod node;
 mod partition;
 mod placement;
 mod probes;
@@ -243,21 +243,14 @@ async fn the_fault_is_healed(world: &mut World) -> Step {
 }
 
 /// Waits until every Redis pod is ready and Redis answers through its Service. The time counts from this step.
-/// Fix with probes, without a lasting fault: Shorten the delays of the probes, and let the readiness probe pass once Redis answers.
-/// Fix with a start script, without a lasting fault: Shorten any wait in the start script.
-/// Fix with a lasting fault: Heal the fault in an earlier step, or expect only that Redis recovers.
-/// Fix otherwise: Check the pod's events and log in the evidence, and correct what holds it back.
 #[then(expr = "Redis is ready within {duration}")]
 async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
     is_ready_within(world, limit.0, "the document").await
 }
 
 /// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts from the last fault or its healing.
-/// Fix with probes, without a lasting fault: Shorten the delays of the probes.
-/// Fix with Sentinels: Lower `down-after-milliseconds`.
-/// Fix with a cluster: Lower `cluster-node-timeout`.
-/// Fix without failover, without replicas: Add a replica and automatic failover, so that clients need not wait for this Redis.
-/// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
+/// Fix with a lasting fault, without failover, without replicas: Add a replica and automatic failover.
+/// Fix with a lasting fault, without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "Redis recovers within {duration}")]
 async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     let (run, began, limit) = (world.run().await?, fault_began(world)?, limit.0);

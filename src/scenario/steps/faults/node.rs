@@ -16,7 +16,7 @@ use cucumber::{then, when};
 use std::time::Duration;
 
 /// The Redis that the last fault hit, as it was before.
-pub(super) fn last_victim(run: &Run) -> Step<Member> {
+pub(in crate::scenario::steps) fn last_victim(run: &Run) -> Step<Member> {
     let observation = run.observation.borrow();
     let victim = observation.faults.last().and_then(|fault| {
         observation.view_before(fault)?.members.iter().find(|member| !member.is_sentinel && fault.pods.contains(&member.pod))
@@ -42,8 +42,6 @@ async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
 }
 
 /// The volume is tied to the lost node, so the new pod must wait for it. With a StatefulSet there may be no new pod yet.
-/// Unsafe fix without a persistent volume: Keep the data directory on a claim.
-/// Fix otherwise: Correct the document: this volume is not bound to one node.
 #[then("the new pod is Pending because its volume is on another node")]
 async fn the_replacement_is_pending(world: &mut World) -> Step {
     let (run, redis) = (world.run().await?, world.stage.redis()?);

@@ -65,7 +65,6 @@ async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
 /// The isolated master must refuse writes after `min-replicas-max-lag` and at most 4 more seconds.
 /// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`. This needs two replicas.
 /// Fix with `min-replicas-max-lag 0`: Set `min-replicas-max-lag` to a few seconds.
-/// Fix otherwise: Give every Redis the same `min-replicas-to-write` and `min-replicas-max-lag`.
 #[then("the isolated master refuses writes after min-replicas-max-lag")]
 async fn it_stops_acknowledging(world: &mut World) -> Step {
     let (run, began) = (world.run().await?, fault_began(world)?);

@@ -109,7 +109,6 @@ async fn every_node_takes_pods(world: &mut World) -> Step {
 /// One Redis pod must stay Pending because its anti-affinity rule forbids the nodes that are left.
 /// Fix without `/affinity/podAntiAffinity`: Add a required `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`.
 /// Fix with `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred anti-affinity required.
-/// Fix otherwise: Correct the `labelSelector` or the `topologyKey` of the anti-affinity, so that it keeps Redis pods on different nodes.
 #[then("a Redis pod is Pending because of its anti-affinity")]
 async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
     let waits = await_pending(world, &["anti-affinity", "topology spread"]).await;
@@ -155,14 +154,12 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> Step {
 }
 
 /// Checks the PersistentVolumeClaim of each Redis pod: its size, such as `10Gi`, and its storage class.
-/// Unsafe fix: Keep the data on an entry of `volumeClaimTemplates` with `storage: {1}` and `storageClassName: {2}`.
 #[then(expr = "each Redis has a claim of its own for {string} in the class {string}")]
 async fn each_has_a_claim(world: &mut World, size: String, class: String) -> Step {
     check_claims(world, &size, Some(&class)).await
 }
 
 /// Checks the size of each Redis pod's PersistentVolumeClaim, such as `10Gi`. Any storage class will do.
-/// Unsafe fix: Keep the data on an entry of `volumeClaimTemplates` with `storage: {1}`. A running StatefulSet must be recreated.
 #[then(expr = "each Redis has a claim of its own for {string}")]
 async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step {
     check_claims(world, &size, None).await
@@ -217,7 +214,6 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
 }
 
 /// Compares the claims with those of an earlier check. A new claim with the same name does not count.
-/// Unsafe fix: Keep the data on an entry of `volumeClaimTemplates`, and not on an ephemeral volume.
 #[then("each Redis has the same claim as before")]
 async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
     world.premise_of_change();

@@ -58,7 +58,7 @@ fn with_slack(limit: Duration) -> Duration {
 
 /// The pod must leave the Service's ready endpoints in time. The limit follows from the fields of `readinessProbe`.
 /// Fix without `/readinessProbe`: Give Redis a `readinessProbe` that logs in, sends a command, and fails unless Redis can serve its clients.
-/// Fix otherwise: Let the `readinessProbe` fail whenever Redis does not answer a command.
+/// Fix with `/readinessProbe/tcpSocket`: Let the `readinessProbe` send a command: a frozen Redis still accepts connections.
 #[then("the pod leaves the Service within the time that its readiness probe allows")]
 async fn it_leaves_the_service(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "readinessProbe")? else {
@@ -90,7 +90,12 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
     };
     let left =
         world.stage.watch(with_slack(limit).saturating_sub(since.elapsed()), format!("{address} to leave the Service {service}"), poll);
-    left.await.map_err(|failure| failure.pointing_to(world.stage.place_of_field("/readinessProbe")))?;
+    if let Err(failure) = left.await {
+        let failure = failure.pointing_to(world.stage.place_of_field("/readinessProbe"));
+        let is_ready = run.view().redis().any(|(member, _)| member.uid == victim.uid && member.ready);
+        let change = "Let the `readinessProbe` log in and fail on a master that has too few replicas to accept writes.";
+        return Err(if is_ready && world.data.refusing_since.is_some() { failure.fixed_by(change) } else { failure });
+    }
     world.stage.note(format!("the frozen Redis left the Service after {:.1} s", since.elapsed().as_secs_f64()));
     Ok(())
 }
@@ -106,7 +111,7 @@ fn grace_of(world: &World, probe: &str) -> Step<Duration> {
 
 /// Kubernetes must restart the container in time. The limit follows from `livenessProbe` and `terminationGracePeriodSeconds`.
 /// Fix without `/livenessProbe`: Give Redis a `livenessProbe` that runs `redis-cli ping` and fails without an answer.
-/// Fix otherwise: Let the `livenessProbe` fail whenever Redis does not answer a command.
+/// Fix with `/livenessProbe/tcpSocket`: Let the `livenessProbe` send a command: a frozen Redis still accepts connections.
 #[then("the container is restarted within the time that its liveness probe and grace period allow")]
 async fn it_is_restarted(world: &mut World) -> Step {
     let Some(limit) = probe_limit(world, "livenessProbe")? else {
@@ -128,8 +133,6 @@ async fn it_is_restarted(world: &mut World) -> Step {
 }
 
 /// The Redis that was isolated must still be the same process. A failing liveness probe would have restarted it.
-/// Fix with `/livenessProbe`: Let the `livenessProbe` ask only the Redis in its own pod, or raise its `failureThreshold`.
-/// Fix otherwise: Read the container's previous log in the evidence, and correct what ended it.
 #[then("Redis was not restarted")]
 async fn redis_was_not_restarted(world: &mut World) -> Step {
     let run = world.run().await?;
@@ -141,7 +144,6 @@ async fn redis_was_not_restarted(world: &mut World) -> Step {
 }
 
 /// Waits until Redis is ready after a restart. The limit follows from its probes and `terminationGracePeriodSeconds`.
-/// Fix: Check the pod's events and log in the evidence, and correct what holds it back.
 #[then("Redis is ready within the time that its probes and grace period allow")]
 async fn redis_is_ready_in_its_own_time(world: &mut World) -> Step {
     world.premise_of_change();

@@ -27,7 +27,7 @@ async fn redis_is_rolled_out(world: &mut World) -> Step {
 
 /// Fails if two Redis answered one poll, or their logs overlap. With `logfile` or `loglevel warning`, a short overlap can be missed.
 /// Fix with a rolling update: Set `strategy.type` to `Recreate`.
-/// Unsafe fix with replicas: Set `replicas: 1`.
+/// Unsafe fix with several pods, without failover: Set `replicas: 1`.
 #[then("no two Redis served at the same time")]
 async fn never_did_two_redis_serve(world: &mut World) -> Step {
     let run = world.run().await?;

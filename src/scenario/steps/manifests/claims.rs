@@ -37,10 +37,10 @@ fn missing(world: &World, key: &ObjectKey) -> Failure {
 
 declare!(the_claim_is_bound: Names(1, "claim"));
 /// Waits until the cluster has provided a volume for this PersistentVolumeClaim.
-/// Fix: List the claim {2}/{1} among the resources, with a class and an access mode that the cluster has.
 #[then(expr = "the claim {string} in namespace {string} is bound within {int} seconds")]
 async fn the_claim_is_bound(world: &mut World, name: String, namespace: String, seconds: u64) -> Step {
-    let key = claim(world, &namespace, &name)?.key();
+    let change = format!("Add the claim {namespace}/{name} to the manifests.");
+    let key = claim(world, &namespace, &name).map_err(|missing| missing.fixed_by(change))?.key();
     let target = world.stage.target().await?;
     let poll = async |target: &dyn Target| {
         let phase = target.get(&key).await?.unwrap_or_default()["status"]["phase"].take();
@@ -73,7 +73,6 @@ async fn is_overlooked(target: &dyn Target, key: &ObjectKey) -> Step<bool> {
 }
 
 /// A PersistentVolumeClaim with this storage class must have a volume.
-/// Unsafe fix: Give the claim `storageClassName: {1}`.
 #[then(expr = "it is bound in the class {string}")]
 async fn it_is_bound_in_the_class(world: &mut World, class: String) -> Step {
     let claims = world.stage.target().await?.list("PersistentVolumeClaim", None).await?;
@@ -86,7 +85,6 @@ async fn it_is_bound_in_the_class(world: &mut World, class: String) -> Step {
 
 declare!(the_claim_is_pending: Names(1, "claim"));
 /// The claim must get no volume, and an event must explain it with this text. Waits up to 30 seconds for the event.
-/// Unsafe fix: Let the claim {2}/{1} name no volume, and only the storage class that the document gives it, if any.
 #[then(expr = "the claim {string} in namespace {string} is Pending, and the event names {string}")]
 async fn the_claim_is_pending(world: &mut World, name: String, namespace: String, words: String) -> Step {
     let key = claim_key(&namespace, &name);

@@ -8,7 +8,6 @@ use crate::{
 use cucumber::then;
 
 /// Searches the manifests for every way in from outside: Service types, external IPs, ingresses, routes, host network and published ports.
-/// Fix: Remove this route to Redis, and give its Service `type: ClusterIP`.
 #[then("no object exposes Redis outside the cluster")]
 async fn no_object_exposes_redis(world: &mut World) -> Step {
     let (set, roles) = (world.stage.set()?, world.stage.roles()?);
@@ -18,7 +17,8 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
 
 fn is_not_exposed(set: &ManifestSet, roles: &Roles, object: &Object) -> Step {
     if let Some(place) = object.open_port() {
-        return Err(Failure::violated_at(place, format!("{} publishes its port to other machines", object.subject())));
+        return Err(Failure::violated_at(place, format!("{} publishes its port to other machines", object.subject()))
+            .fixed_by("Publish the port on `127.0.0.1` only, or remove it."));
     }
     let workload = Workload::of(object).ok_or_else(|| Failure::broken(format!("{} has no pod template", object.key())))?;
     // A container beside Redis may be a proxy for it, so any Service of the pod counts unless it leads only to an exporter.

@@ -7,7 +7,6 @@ use crate::{
 use cucumber::{gherkin, then};
 
 /// Compares `resources` in the `kustomization.yaml` of this folder with the table below the step.
-/// Fix: List exactly the files of the step's table under `resources` in {1}.
 #[then(expr = "the kustomization {string} lists")]
 async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder: String) -> Step {
     let rows = rows(step)?;

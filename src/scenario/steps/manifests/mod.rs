@@ -15,6 +15,7 @@ use crate::{
         stage::{names::claim_template, workload::Redis},
         words::unescaped,
     },
+    verdicts::finding::Correction,
 };
 use cucumber::then;
 use serde_json::Value;
@@ -77,7 +78,6 @@ fn describe(volume: &Volume) -> String {
 }
 
 /// Checks `replicas` and the namespace of the workload that runs Redis. An autoscaler must not change the number.
-/// Unsafe fix: Set `replicas: {1}` and `namespace: {2}`, and let no autoscaler change the number.
 #[then(expr = "Redis has {int} replica in namespace {string}")]
 async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String) -> Step {
     let (workload, redis) = redis(world)?;
@@ -116,7 +116,6 @@ fn scaler_of<'set>(set: &'set ManifestSet, workload: &ObjectKey) -> Option<&'set
 }
 
 /// Compares the image of the Redis container in the manifests, such as `redis:7-alpine`. A digest is ignored.
-/// Unsafe fix: Set `image: {1}`.
 #[then(expr = "its image is {string}")]
 async fn its_image_is(world: &mut World, image: String) -> Step {
     let (workload, redis) = redis(world)?;
@@ -127,7 +126,9 @@ async fn its_image_is(world: &mut World, image: String) -> Step {
     }
     let pointer = format!("{}/image", redis.container_pointer());
     let found = workload.str_at(&pointer).unwrap_or("missing");
-    Err(Failure::violated_at(workload.place_of(&pointer), format!("its image is {found}")))
+    let failure = Failure::violated_at(workload.place_of(&pointer), format!("its image is {found}"));
+    let correction = Correction::Field { object: workload.key(), pointer, value: Some(image.into()) };
+    Err(failure.corrected_by((!redis.of_compose).then_some(correction)))
 }
 
 /// The word is `liveness`, `readiness` or `startup`. The numbers are initial delay, period and timeout in seconds.
@@ -190,7 +191,6 @@ fn decides(words: &[&str], command: &str) -> bool {
 }
 
 /// The manifests must set `runAsNonRoot: true` and `allowPrivilegeEscalation: false` for Redis.
-/// Fix: Set `runAsNonRoot: true`, a `runAsUser` and `allowPrivilegeEscalation: false` in the `securityContext`.
 #[then("Redis must not run as root and must not escalate its privileges")]
 async fn redis_must_not_run_as_root(world: &mut World) -> Step {
     let (workload, redis) = redis(world)?;

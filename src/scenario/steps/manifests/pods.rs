@@ -50,7 +50,6 @@ impl Stage {
 }
 
 /// Waits until every pod starts its containers. Fails if a ServiceAccount, ConfigMap or Secret is missing.
-/// Fix: Add the missing object to the resources, or correct the name by which the pod refers to it.
 #[then("every pod has its ServiceAccount, ConfigMaps and Secrets")]
 async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     let set = world.stage.set()?;
@@ -58,7 +57,10 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
     // What asks for no pod now has none: scaled to zero, or due at another time.
     let asks = |object: &&Object| object.kind() != "CronJob" && Workload::of(object).is_some_and(|workload| workload.replicas() != Some(0));
     let workloads: Vec<_> = set.objects.iter().filter(asks).map(Object::key).filter(|key| world.stage.is_applied(key)).collect();
-    no_stand_in_hides_a_fault(&world.stage).inspect_err(|_| world.stage.assumed.withdraw(Kind::Invented))?;
+    if let Err(missing) = no_stand_in_hides_a_fault(&world.stage) {
+        world.stage.assumed.withdraw(Kind::Invented);
+        return Err(missing.fixed_by("Add the missing object to the resources, or correct the name by which the pod refers to it."));
+    }
     if workloads.is_empty() {
         return Err(Failure::violated("the set has no pod at all"));
     }

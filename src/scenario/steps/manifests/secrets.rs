@@ -8,7 +8,6 @@ use crate::{
 use cucumber::then;
 
 /// Compares the decoded value in the manifests. A later step can connect to it if it is the address of a Redis.
-/// Fix: Compare the key {1} of the Secret {2} with the one that is deployed.
 #[then(expr = "the key {string} of the secret {string} is {string}")]
 async fn the_secret_s_key_is(world: &mut World, key: String, secret: String, expected: String) -> Step {
     // No pod can take a Secret of another namespace.

@@ -75,7 +75,9 @@ async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) ->
     world.evidence().timeline("inner-step", serde_json::json!({ "text": written(step) }));
     world.stage.assumed.begin_step();
     let unmet = world.grounds.unmet.len();
-    bound.call(world).await.map_err(|failure| with_fix(world, bound, failure))?;
+    if let Err(failure) = bound.call(world).await {
+        return Err(with_fix(world, bound, failure).await);
+    }
     assumed::hold_pass(&world.stage)?;
     world.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
 }

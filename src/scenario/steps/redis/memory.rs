@@ -164,11 +164,22 @@ fn pressure(world: &World) -> Step<&Pressure> {
 }
 
 /// Redis must have accepted every write of the earlier step that filled its memory.
-/// Unsafe fix without eviction of any key: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
-/// Fix otherwise: Raise `maxmemory`.
 #[then("no write was refused")]
 async fn no_write_was_refused(world: &mut World) -> Step {
-    refused_none(pressure(world)?).map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&POLICY)))
+    let pressure = pressure(world)?;
+    let is_full = pressure.refused.refused.keys().any(|reason| reason.starts_with("OOM"));
+    refused_none(pressure).map_err(|failure| blame_policy(world, failure, |policy| is_full && !policy.starts_with("allkeys-")))
+}
+
+/// Points at the eviction policy, and asks for `allkeys-lru` if the written one explains the failure.
+fn blame_policy(world: &World, failure: Failure, explains: impl Fn(&str) -> bool) -> Failure {
+    let Ok(redis) = world.stage.redis() else { return failure };
+    let server = &redis.role.server;
+    if explains(server.config.value("maxmemory-policy").unwrap_or("noeviction")) {
+        failure.pointing_to(Some(server.place_of_setting("maxmemory-policy"))).needing_setting("maxmemory-policy", "allkeys-lru")
+    } else {
+        failure.pointing_to(world.stage.place_of_setting(&POLICY))
+    }
 }
 
 /// Whether every write of the step was acknowledged.
@@ -185,8 +196,6 @@ fn refused_none(pressure: &Pressure) -> Step {
 }
 
 /// Counts which keys Redis evicted. This share or more must be keys that were never read.
-/// Unsafe fix without `maxmemory-policy allkeys-lru`: Set `maxmemory-policy allkeys-lru`.
-/// Fix otherwise: Raise `maxmemory-samples`.
 #[then(expr = "at least {int} percent of the evicted keys had been idle")]
 async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
     let pressure = pressure(world)?;
@@ -198,15 +207,13 @@ async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
     let share = pressure.idle_gone * 100 / all;
     let text = format!("{share} percent of {all} evicted keys had been idle ({} busy, {} fresh)", pressure.busy_gone, pressure.fresh_gone);
     if share < percent {
-        return Err(Failure::violated(text).pointing_to(world.stage.place_of_setting(&POLICY)));
+        return Err(blame_policy(world, Failure::violated(text), |policy| policy == "allkeys-random"));
     }
     world.stage.note(text);
     Ok(())
 }
 
 /// Counts which keys Redis evicted. No more than this share may be keys that were read all the time.
-/// Unsafe fix without `maxmemory-policy allkeys-lru`, without `maxmemory-policy allkeys-lfu`: Set `maxmemory-policy allkeys-lru`.
-/// Fix otherwise: Raise `maxmemory-samples`.
 #[then(expr = "at most {int} percent of the evicted keys were in use")]
 async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
     let pressure = pressure(world)?;
@@ -214,7 +221,7 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
     let all = pressure.idle_gone + pressure.busy_gone + pressure.fresh_gone;
     let text = format!("{} of {all} evicted keys were in frequent use", pressure.busy_gone);
     if pressure.busy_gone * 100 > all * percent {
-        return Err(Failure::violated(text).pointing_to(world.stage.place_of_setting(&POLICY)));
+        return Err(blame_policy(world, Failure::violated(text), |policy| policy == "allkeys-random"));
     }
     world.premise(Premise::AtLeastOne("evicted key"), all > 0);
     world.stage.note(text);
@@ -222,8 +229,6 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
 }
 
 /// Compares the memory that the data uses with `maxmemory`. It may be exceeded by the size of one value.
-/// Unsafe fix without `maxmemory`: Set `maxmemory`.
-/// Unsafe fix without eviction of any key: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
 #[then("used memory exceeds maxmemory by at most one value")]
 async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
     world.premise(Premise::AtLeastOne("full store"), world.data.pressure.is_some());
@@ -271,7 +276,6 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
 }
 
 /// Redis may evict complete streams, but must not remove single entries.
-/// Unsafe fix without `maxmemory-policy allkeys-lru`: Set `maxmemory-policy allkeys-lru`.
 #[then("each stream is whole or gone")]
 async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
     let pressure = pressure(world)?;

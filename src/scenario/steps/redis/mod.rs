@@ -96,7 +96,6 @@ async fn the_manifests_are_applied(world: &mut World) -> Step {
 }
 
 /// The manifests must have a Service for Redis, and a client must get an answer through it within 10 seconds.
-/// Fix: Give Redis a Service whose `selector` matches its pods and whose `targetPort` is its port.
 #[then("clients reach Redis through a Service")]
 async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
     let run = world.run().await?;
@@ -104,7 +103,9 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
         let (port, workload) = (run.deployment.endpoint(&run.master())?.port, &run.plan.redis.server.id.workload);
         let seen = format!("no Service leads to port {port} of {workload}: its selector or its target port leads elsewhere");
         let service = crate::manifest::ObjectKey { kind: "Service".into(), ..workload.clone() };
-        return Err(Failure::violated(seen).standing_at(world.stage.place_around(|_| vec![service.clone()], "/spec/ports/0/targetPort")));
+        return Err(Failure::violated(seen)
+            .standing_at(world.stage.place_around(|_| vec![service.clone()], "/spec/ports/0/targetPort"))
+            .fixed_by(format!("Give Redis a Service whose `selector` matches its pods and whose `targetPort` is {port}.")));
     };
     world.service_answers(&run, Duration::from_secs(10)).await?;
     world.stage.note(format!("clients reach Redis at {}:{}", service.host, service.port));
@@ -113,7 +114,6 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
 
 declare!(the_directory_lies_on_the_claim: Names(1, "claim"));
 /// Reads the setting `dir` from the running Redis. The pod must mount this PersistentVolumeClaim there.
-/// Unsafe fix: Set `dir` to the path at which the claim {1} is mounted.
 #[then(expr = "the data directory of the running Redis is on the claim {string}")]
 async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> Step {
     let directory = world.setting("dir").await?;
@@ -133,14 +133,15 @@ async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
         Some(volume) => format!("Redis saves in {directory}, on the volume {}", json::text(volume, "/name")),
         None => format!("Redis saves in {directory}, where no volume is mounted"),
     };
-    Err(Failure::violated(seen).pointing_to(world.stage.place_of_data()))
+    let failure = Failure::violated(seen).pointing_to(world.stage.place_of_data());
+    if redis.role.data.volume.outlives_the_pod() {
+        return Err(failure);
+    }
+    Err(failure.unsafely_fixed_by(format!("Use one path for `dir` and for the mount of the claim {claim}.")))
 }
 
 declare!(the_append_only_files_lie_on_the_claim: Names(1, "claim"));
 /// Checks where the running Redis writes its append-only files, and that they are not empty.
-/// Unsafe fix without `appendonly yes`: Set `appendonly yes`.
-/// Unsafe fix without the claim {1}: Mount the claim {1} at the directory that `dir` names.
-/// Unsafe fix otherwise: Keep `dir` and `appenddirname` on the claim {1}, with no other volume below them.
 #[then(expr = "the append-only files are on the claim {string} and are not empty")]
 async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String) -> Step {
     let directory = world.setting("dir").await?;
@@ -152,7 +153,7 @@ async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String
     let bytes: u64 = listed.trim().parse().map_err(|_| Failure::broken(format!("wc answers {listed:?}")))?;
     if bytes == 0 {
         let failure = Failure::violated(format!("the files in {files} are empty although clients have written"));
-        return Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly"])));
+        return Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly"])).needing_setting("appendonly", "yes"));
     }
     world.stage.note(format!("{files} holds {bytes} bytes"));
     Ok(())
@@ -189,7 +190,6 @@ async fn a_snapshot_may_follow(world: &mut World, name: Option<&str>) -> Step {
 }
 
 /// A file or folder with this name must exist where the running Redis stores its data, such as `dump.rdb`.
-/// Unsafe fix: Turn on what writes {1}: `appendonly yes`, or a `save` rule.
 #[then(expr = "the data directory holds {string}")]
 async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
     let listings = data_directories(world).await?;
@@ -198,7 +198,6 @@ async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
 }
 
 /// No file or folder with this name may exist where the running Redis stores its data.
-/// Unsafe fix: Turn off what writes {1}, or correct the document.
 #[then(expr = "the data directory does not hold {string}")]
 async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> Step {
     match data_directories(world).await?.iter().find(|listing| listing.names.contains(&name)) {
@@ -210,7 +209,6 @@ async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> St
 /// Redis must not have written any file there. Files from ConfigMaps and Secrets are ignored.
 /// Unsafe fix with snapshots: Set `save ""`.
 /// Unsafe fix with `appendonly yes`: Set `appendonly no`.
-/// Unsafe fix otherwise: Remove what writes these files.
 #[then("the data directory is empty")]
 async fn the_data_directory_is_empty(world: &mut World) -> Step {
     let redis = world.stage.redis()?;
@@ -235,7 +233,6 @@ fn is_shown(data: &Data, path: &str) -> bool {
 /// Checks the settings and the log of the previous container: Redis must have shut down without writing a snapshot.
 /// Unsafe fix with snapshots: Set `save ""`.
 /// Unsafe fix with `shutdown-on-sigterm`: Remove `shutdown-on-sigterm`.
-/// Unsafe fix otherwise: Remove the hook or script that makes Redis save.
 #[then("the log shows that Redis saved nothing at shutdown")]
 async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     // The directory is gone with the container, so only the log can show a snapshot.
@@ -341,7 +338,6 @@ fn field<'text>(status: &'text str, name: &str) -> &'text str {
 }
 
 /// Connects from another pod to this host name and port, such as a Service with or without its namespace.
-/// Fix: Name the Service and its namespace so that {1} resolves, and let its port {2} lead to Redis.
 #[then(expr = "PING from a client pod to {string} port {int} is answered with PONG")]
 async fn ping_is_answered(world: &mut World, host: String, port: u16) -> Step {
     let endpoint = world.endpoint(0).await?.at(host, port);
@@ -349,7 +345,6 @@ async fn ping_is_answered(world: &mut World, host: String, port: u16) -> Step {
 }
 
 /// Connects from another pod to the address that an earlier step read from a Secret.
-/// Fix: Use the same name and port in the Secret's address and in the Service of Redis.
 #[then("PING from a client pod to that address is answered with PONG")]
 async fn ping_to_that_address_is_answered(world: &mut World) -> Step {
     let address = world.data.address.clone().ok_or_else(|| Failure::broken("no earlier step named an address"))?;
@@ -363,7 +358,13 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
     let place =
         world.stage.place_around(|redis| redis.role.server.services.iter().map(|port| port.key.clone()).collect(), "/metadata/name");
     let failure = Failure::violated(format!("PING to {}:{} is answered with {reply}", endpoint.host, endpoint.port));
-    if reply.is_pong() { Ok(()) } else { Err(failure.pointing_to(place)) }
+    if reply.is_pong() {
+        return Ok(());
+    }
+    let failure = failure.pointing_to(place);
+    let host = &endpoint.host;
+    let is_unknown = !host.contains(['.', ':']) && world.stage.written()?.of_kind("Service").all(|service| !service.is_called(host));
+    Err(if is_unknown { failure.fixed_by(format!("Give Redis a Service named {host}.")) } else { failure })
 }
 
 /// Redis must fail with `Permission denied`. If the manifests set `fsGroup` or run it as root, it must start instead.

@@ -70,10 +70,8 @@ async fn all_agree(world: &mut World) -> Step<Rc<Run>> {
     };
     let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(250));
     let counted = wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await;
-    let change =
-        "Give each Sentinel a `sentinel myid` and an announced name that outlive its pod. After scaling down, run `SENTINEL RESET *`.";
     let Err(late) = counted else { return Ok(run) };
-    let failure = late.standing_at(world.stage.place_of_monitor()).fixed_by(change);
+    let failure = late.standing_at(world.stage.place_of_monitor());
     Err(diagnose::miscounted(world, &run, failure).await)
 }
 
@@ -101,7 +99,6 @@ pub(in crate::scenario::steps) async fn each_has(world: &mut World, run: &Run, l
 }
 
 /// Waits until there is one master with this many connected replicas. If there are Sentinels, each must know all of them.
-/// Fix: Let all Redis and Sentinel pods reach each other on both ports, with the same password, and follow one master.
 #[given(expr = "there is one master with {int} replicas")]
 #[then(expr = "there is one master with {int} replicas")]
 async fn one_is_master(world: &mut World, replicas: u64) -> Step {
@@ -134,14 +131,12 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
 }
 
 /// Waits until all Sentinels report one master with the right number of replicas and other Sentinels.
-/// Fix: Let all Sentinels monitor one master, and reach each other at the addresses that they announce.
 #[then("all Sentinels agree on the master and know each other")]
 async fn every_sentinel_names_the_same(world: &mut World) -> Step {
     all_agree(world).await.map(drop)
 }
 
 /// Waits until the replicas are up to date and then reads back all acknowledged writes from each Redis.
-/// Fix: Let a Redis that starts follow the current master, and wait for the replicas before the master is replaced.
 #[then("master and replicas have every acknowledged write")]
 async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
     let (ledger, run) = (world.ledger().await?, all_agree(world).await?);
@@ -159,7 +154,6 @@ async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
 }
 
 /// The `quorum` of each Sentinel must be the smallest majority: 2 of 3, or 3 of 5.
-/// Fix: Set the last number of `sentinel monitor` to the smallest majority: 2 of 3 Sentinels, or 3 of 5.
 #[then("the quorum is a majority of the Sentinels")]
 async fn their_quorum_is_a_majority(world: &mut World) -> Step {
     let mut failures = Vec::new();
@@ -167,7 +161,8 @@ async fn their_quorum_is_a_majority(world: &mut World) -> Step {
         let (name, quorum, all) = (&member.pod, monitor.quorum, monitor.other_sentinels + 1);
         if quorum != all / 2 + 1 {
             let seen = format!("the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}", all / 2 + 1);
-            failures.push(Failure::violated(seen).pointing_to(world.stage.place_of_monitor()));
+            let failure = Failure::violated(seen).pointing_to(world.stage.place_of_monitor());
+            failures.push(failure.needing_setting("quorum", &(all / 2 + 1).to_string()));
         }
     }
     Failure::all(failures)

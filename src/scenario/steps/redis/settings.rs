@@ -118,8 +118,6 @@ async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step
 }
 
 /// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as high.
-/// Unsafe fix without `maxmemory`: Set `maxmemory`.
-/// Unsafe fix: Set the memory limit to {1} percent of `maxmemory`.
 #[then(expr = "its container may have {int} percent of maxmemory")]
 async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
     let (object, redis, place) =

@@ -164,7 +164,7 @@ impl<'a> Fit<'a> {
             }
             _ => expected(check),
         };
-        violation(check, &self.answer.origin, &format!("{}; expected {wanted}", self.said(check, redactor)))
+        violation(check, &self.answer.origin, self.seen.as_ref(), &format!("{}; expected {wanted}", self.said(check, redactor)))
     }
 }
 

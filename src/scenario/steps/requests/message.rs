@@ -2,6 +2,7 @@
 
 use super::{
     answer::{Answer, ErrorOrigin, Kind, Origin, Status, shown},
+    correction,
     part::Seen,
 };
 use crate::{
@@ -79,42 +80,17 @@ pub(super) fn expected(check: &Check) -> String {
     }
 }
 
-/// The failure with the line to edit, and with the change where that follows from the check.
-pub(super) fn violation(check: &Check, origin: &Origin, text: &str) -> Failure {
-    let (failure, title) = (Failure::violated(text), &origin.title);
-    let exact = if let Comparison::Is(value) | Comparison::HasAt(value, _) = &check.comparison { Some(value) } else { None };
-    let (place, change) = match (&origin.kind, check.looks_at(), &check.comparison) {
-        (Kind::Missing(_), ..) => return failure.standing_at(origin.place.clone()).fixed_by(format!("Add the {title}.")),
-        (Kind::Other | Kind::Number | Kind::Script(_) | Kind::Log | Kind::File(None), ..) => {
-            return failure.standing_at(origin.place.clone());
+/// The failure with the line to edit, and with the edit where that follows from the check.
+pub(super) fn violation(check: &Check, origin: &Origin, seen: Option<&Seen>, text: &str) -> Failure {
+    let failure = Failure::violated(text).corrected_by(correction::of(check, &origin.kind, seen));
+    match (&origin.kind, check.looks_at(), &check.comparison) {
+        (Kind::Missing(None), ..) => failure.standing_at(origin.place.clone()).fixed_by(format!("Add the {}.", origin.title)),
+        (Kind::Object(object) | Kind::File(Some(object)), Part::Field(name), _) => {
+            failure.pointing_to(Some(object.place_of(&if name.starts_with('/') { name } else { format!("/{name}") })))
         }
-        (Kind::Setting(name), ..) => {
-            let change = match (&check.comparison, exact) {
-                (Comparison::Present, _) => format!("Set `{name}`."),
-                (Comparison::Absent, _) => format!("Remove `{name}`."),
-                _ if check.part != Part::Whole => format!("Change `{name}`."),
-                (_, Some(value)) => format!("Set `{name} {value}`."),
-                _ => format!("Set `{name}` to {}.", expected(check)),
-            };
-            (origin.place.clone(), change)
+        (Kind::Setting(_), ..) | (Kind::Object(_) | Kind::File(Some(_)), _, Comparison::Absent) => {
+            failure.pointing_to(origin.place.clone())
         }
-        (Kind::Command(command), ..) => {
-            let change = format!("Change the setting, ACL rule or application behind `{command}`, or correct the document.");
-            return failure.standing_at(origin.place.clone()).unsafely_fixed_by(change);
-        }
-        (Kind::Object(object) | Kind::File(Some(object)), Part::Field(name), comparison) => {
-            let change = match (comparison, exact) {
-                (Comparison::Absent, _) => format!("Remove `{name}` from {title}."),
-                (Comparison::Present, _) => format!("Add `{name}` to {title}."),
-                (_, Some(value)) => format!("Set `{name}` of {title} to `{}`.", value.text),
-                _ => format!("Set `{name}` of {title} to {}.", expected(check)),
-            };
-            (Some(object.place_of(&if name.starts_with('/') { name } else { format!("/{name}") })), change)
-        }
-        (Kind::Object(_) | Kind::File(Some(_)), _, Comparison::Absent) => (origin.place.clone(), format!("Remove {title}.")),
-        (Kind::Object(_) | Kind::File(Some(_)), ..) => {
-            return failure.standing_at(origin.place.clone()).fixed_by(format!("Change {title}, or correct the document."));
-        }
-    };
-    failure.pointing_to(place).unsafely_fixed_by(change)
+        _ => failure.standing_at(origin.place.clone()),
+    }
 }

@@ -6,6 +6,7 @@ mod body;
 mod boundary;
 mod check;
 mod compare;
+mod correction;
 mod field;
 pub(crate) mod form;
 mod judge;

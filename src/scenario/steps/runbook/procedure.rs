@@ -66,7 +66,6 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
 }
 
 /// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged writes there.
-/// Fix: Take the backup from the master, and copy it only after `LASTSAVE` has changed.
 #[then(expr = "a new Redis that loads {string} has every acknowledged write")]
 async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
     if world.stage.trust().is_confined() && file.contains('/') {
@@ -107,16 +106,14 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
 
 declare!(the_restore_works: ChecksRestore);
 /// Reads back all acknowledged writes after a restore. If the data was neither deleted nor replaced, the scenario is not tested.
-/// Unsafe fix: Add a block `# runbook: restore` to the README: stop all pods, put the dump in place, and start with `appendonly no`.
 /// Then run `CONFIG SET appendonly yes`.
 #[then("the restore brings back every acknowledged write")]
 async fn the_restore_works(world: &mut World) -> Step {
-    check_restore(world, Failure::violated(IGNORED)).await
+    check_restore(world, Failure::violated("the procedure restores nothing: every acknowledged write is lost")).await
 }
 
 declare!(the_restore_works_or_is_ignored: ChecksRestore);
 /// For a document that gives no restore. If no write is back, the scenario is not tested; if only some are, it fails.
-/// Unsafe fix: Add a block `# runbook: restore` to the README: stop all pods, put the dump in place, and start with `appendonly no`.
 /// Then run `CONFIG SET appendonly yes`.
 #[then("the restore brings back every acknowledged write, or Redis ignores the file")]
 async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {

@@ -1,18 +1,20 @@
 //! Where in the manifests something about Redis is written.
 
 use crate::{
-    manifest::{ObjectKey, Place},
+    manifest::{Index, ObjectKey, Place},
+    rules,
     scenario::steps::{
-        Failure,
+        Failure, Step,
         stage::{Stage, workload::Redis},
     },
 };
 
 impl Stage {
-    /// Where the manifests decide on one of these settings: the line that sets it, else the container of Redis.
+    /// Where the manifests decide on one of these settings: the line that sets it, else the config file or the container of Redis.
     pub(crate) fn place_of_setting(&self, names: &[&str]) -> Option<Place> {
         let role = self.redis().ok()?.role;
-        Some(names.iter().find_map(|name| role.server.config.setting(name)).map_or(role.server.id.place, |setting| setting.place.clone()))
+        let written = names.iter().find(|name| role.server.config.setting(name).is_some());
+        Some(role.server.place_of_setting(written.or(names.first())?))
     }
 
     /// Where the manifests say under which data directory lies what.
@@ -20,18 +22,17 @@ impl Stage {
         self.redis().ok().map(|redis| redis.role.data.place)
     }
 
-    /// The failure for lost data, with the volume or the setting that does not keep it.
-    pub(crate) fn blame_persistence(&self, failure: Failure) -> Failure {
-        match self.redis().map(|redis| redis.role) {
-            Ok(redis) if !redis.data.volume.outlives_the_pod() => {
-                failure.pointing_to(Some(redis.data.place)).unsafely_fixed_by(format!("Mount a persistent volume at {}.", redis.data.dir))
-            }
-            Ok(redis) if !redis.server.config.is_on("appendonly", false) && redis.server.config.unknown("appendonly").is_none() => {
-                let change = "Run `CONFIG SET appendonly yes` and wait for the rewrite. Then set `appendonly yes`.";
-                failure.pointing_to(self.place_of_setting(&["appendonly"])).unsafely_fixed_by(change)
-            }
-            _ => failure.pointing_to(self.place_of_data()),
-        }
+    /// The failure for data that is gone after a restart, with the line and the fix of the rule that predicts such a loss.
+    pub(crate) fn blame_persistence(&self, failure: Failure) -> Step<Failure> {
+        let set = self.set()?;
+        let applications = self.applications()?;
+        let subject = self.redis()?.workload.to_string();
+        let mut predicted = rules::check(&Index::of(&set), self.roles()?.as_ref(), |redis| self.usage(&applications, redis));
+        predicted.retain(|finding| finding.subject == subject && rules::category(&finding.id).is_loss());
+        Ok(match predicted.into_iter().next() {
+            Some(cause) => failure.pointing_to(cause.place).or_fixed_by(cause.fix),
+            None => failure.pointing_to(self.place_of_data()),
+        })
     }
 
     /// The first line with this text in a file of a ConfigMap.

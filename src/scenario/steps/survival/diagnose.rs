@@ -69,7 +69,7 @@ pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen:
         }
     }
     let failure = world.with_findings(run, Failure::violated(seen).with_loss(), symptoms).await;
-    world.stage.blame_persistence(failure)
+    failure.pointing_to(world.stage.place_of_data())
 }
 
 /// The failure for a master that no replica replaced.

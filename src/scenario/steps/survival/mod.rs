@@ -159,9 +159,6 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
 }
 
 /// Fails if Redis does not recover from the event or loses any acknowledged write, even one that its settings allow it to lose.
-/// Unsafe fix without `appendonly yes`: Set `appendonly yes`.
-/// Fix without `appendfsync always`: Set `appendfsync always`.
-/// Fix with replicas: Let clients confirm their writes with `WAIT`.
 #[then("no write that was acknowledged before or during the event is lost")]
 async fn no_write_is_lost(world: &mut World) -> Step {
     let run = world.engine.run.clone().filter(|run| run.observation.borrow().event.is_some());

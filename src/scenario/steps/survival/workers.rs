@@ -219,7 +219,6 @@ async fn its_applications_run(world: &mut World) -> Step {
 
 declare!(the_workload_listens_again: NeedsApplications, ChecksListener, Names(1, "workload"));
 /// It is blocked and subscribed as before the first fault, and stays so for 5 s. The time counts once Redis has recovered.
-/// Fix: Let {1} reconnect and subscribe again, or exit when it loses Redis.
 #[then(expr = "the workload {string} listens again within {duration}")]
 async fn the_workload_listens_again(world: &mut World, name: String, limit: words::Duration) -> Step {
     let (run, key) = (world.run().await?, listener_named(world, &name)?);
@@ -232,7 +231,6 @@ async fn the_workload_listens_again(world: &mut World, name: String, limit: word
 }
 
 /// Each workload of `its applications run` is blocked and subscribed as before. It has 30 s, and more if it restarts.
-/// Fix: Let the worker reconnect and subscribe again, or exit when it loses Redis.
 #[then("every worker listens again")]
 async fn every_worker_listens_again(world: &mut World) -> Step {
     if world.engine.impossible.is_some() {

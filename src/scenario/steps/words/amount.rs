@@ -93,6 +93,16 @@ fn size(text: &str, units: Units) -> Option<f64> {
     }
 }
 
+fn whole(number: f64) -> Option<String> {
+    ((number - number.round()).abs() < 1e-6).then(|| format!("{number:.0}"))
+}
+
+fn with_size_suffix(bytes: f64, units: Units) -> Option<String> {
+    let suffixes = if units == Units::Kubernetes { ["Gi", "Mi", "Ki", ""] } else { ["gb", "mb", "kb", ""] };
+    let mut sizes = [3, 2, 1, 0].into_iter().map(|power| bytes / 1024_f64.powi(power)).zip(suffixes);
+    sizes.find(|(number, _)| number.fract() == 0.0).map(|(number, suffix)| format!("{number:.0}{suffix}"))
+}
+
 /// `7.2.4`.
 fn version(text: &str) -> Option<Vec<u64>> {
     text.split('.').map(|part| part.parse().ok()).collect()
@@ -157,6 +167,19 @@ impl Value {
 
     pub(in crate::scenario::steps) fn has_unit(&self) -> bool {
         split(&self.text).is_some_and(|(_, unit)| !unit.is_empty())
+    }
+
+    /// The amount as Redis or Kubernetes takes it in a value with this unit. `None` unless that is a whole number.
+    pub(in crate::scenario::steps) fn spelled(&self, unit: Unit, units: Units) -> Option<String> {
+        match (Quantity::of(&self.text, units, matches!(unit, Unit::Time(_)))?, unit) {
+            (Quantity::Plain(_) | Quantity::Percent(_), _) if units == Units::Kubernetes => {
+                Some(self.text.replace(' ', "").replace("percent", "%"))
+            }
+            (Quantity::Size(bytes), Unit::Size(1.0)) => with_size_suffix(bytes, units),
+            (Quantity::Size(amount), Unit::Size(factor)) | (Quantity::Time(amount), Unit::Time(factor)) => whole(amount / factor),
+            (Quantity::Plain(number), _) | (Quantity::Percent(number), Unit::Percent) => whole(number),
+            _ => None,
+        }
     }
 
     /// Whether the text is a number, a size, a time or a version.

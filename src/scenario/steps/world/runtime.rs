@@ -56,7 +56,7 @@ impl Instance {
 
     /// The line that gives it this setting, or else its container.
     pub(in crate::scenario::steps) fn place_of_setting(&self, name: &str) -> Place {
-        self.server.config.setting(name).map_or(&self.server.id.place, |setting| &setting.place).clone()
+        self.server.place_of_setting(name)
     }
 
     /// ` on redis-1` for a message, unless it is the only one of these.

@@ -27,9 +27,7 @@ async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
 }
 
 /// Waits until Redis has compacted the append-only file to three quarters of what was written, or less.
-/// Unsafe fix without `appendonly yes`: Set `appendonly yes`.
 /// Fix with `auto-aof-rewrite-percentage 0`: Set `auto-aof-rewrite-percentage 100`.
-/// Fix otherwise: Lower `auto-aof-rewrite-min-size` or `auto-aof-rewrite-percentage`.
 #[then("the append-only file is rewritten and shrinks")]
 async fn the_file_is_rewritten(world: &mut World) -> Step {
     world.premise(Premise::AtLeastOne("overwritten key"), world.state.get::<HasGrown>().0);

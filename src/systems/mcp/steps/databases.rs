@@ -18,7 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 struct Written(Vec<(String, u64)>);
 
 /// Checks which database each server uses. Needs a table with the port of each server and its database number.
-/// Unsafe fix: Give the server the `REDIS_DB` and the port that the step's table lists for it.
 #[then("the servers use these databases")]
 async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> Step {
     world.stage.needs_real_databases()?;

@@ -127,7 +127,6 @@ async fn next_database(world: &mut World, name: &str) -> Step<(u64, Place)> {
 }
 
 /// Compares a table in this Markdown file, which belongs to the manifests, with the table below the step.
-/// Fix: Correct this row of {1}.
 #[then(expr = "the table in {string} reads")]
 async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) -> Step {
     let (path, text) = world.stage.tree_file(&name).await?;
@@ -155,7 +154,6 @@ async fn the_next_available_is(world: &mut World, name: String, expected: u64) -
 }
 
 /// The database numbers and ports in this Markdown file must agree with the manifests of every server.
-/// Fix: Give each server a row in {1}, with the database and the port of its manifests.
 #[then(expr = "the table in {string} matches the manifests of each server")]
 async fn the_table_matches_the_manifests(world: &mut World, name: String) -> Step {
     let (path, text) = world.stage.tree_file(&name).await?;

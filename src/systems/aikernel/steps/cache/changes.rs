@@ -60,7 +60,6 @@ async fn every_client_reads_again(world: &mut World) -> Step {
 }
 
 /// Watches the clients for three times as long. Fails if any of them sees a change later than this limit.
-/// Fix: Let the client delete the cached entry whenever it changes the original.
 #[then(expr = "every client sees each change within {int} seconds")]
 async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step {
     let services = cache_clients(world).await?;
@@ -88,7 +87,9 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
     );
     if Duration::from_millis(longest) >= limit {
         let place = world.stage.containers_of_services()?.first().map(|id| id.place.clone());
-        return Err(Failure::violated(words).pointing_to(place));
+        return Err(Failure::violated(words)
+            .pointing_to(place)
+            .fixed_by("Let the client delete the cached entry whenever it changes the original."));
     }
     let back = world
         .state

@@ -73,8 +73,6 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
 }
 
 /// Checks the hit rate of those requests. It only counts if Redis had to evict keys meanwhile.
-/// Fix: Raise `ResourceCacheTtlSeconds`.
-/// Unsafe fix without eviction of any key: Set a `maxmemory-policy` that evicts any key, such as `allkeys-lru`.
 #[then(expr = "the hit rate is at least {int} percent")]
 async fn the_hit_rate_is_at_least(world: &mut World, wanted: u32) -> Step {
     let Some(Demand { tally, keys, evicted }) = world.state.get::<Use>().demand else {
@@ -88,7 +86,11 @@ async fn the_hit_rate_is_at_least(world: &mut World, wanted: u32) -> Step {
     let seconds = Duration::from_millis(tally.took_ms).as_secs_f64();
     let words = format!("{percent:.1} percent of {requests} requests in {seconds:.0} s were answered by the cache");
     if percent < f64::from(wanted) {
-        return Err(Failure::violated(words).pointing_to(world.stage.place_of_service_setting("ResourceCacheTtlSeconds")));
+        let failure = Failure::violated(words).pointing_to(world.stage.place_of_service_setting("ResourceCacheTtlSeconds"));
+        let evicts = world.stage.redis()?.role.server.config.value("maxmemory-policy").is_some_and(|policy| policy != "noeviction");
+        // Entries that were cached and not evicted have expired.
+        let have_expired = evicts && evicted == 0 && tally.done > 0;
+        return Err(if have_expired { failure.fixed_by("Raise `ResourceCacheTtlSeconds`.") } else { failure });
     }
     // A cache that holds everything has all answers, which proves nothing.
     if evicted == 0 || keys >= tally.resources {

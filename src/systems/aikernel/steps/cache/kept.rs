@@ -59,7 +59,6 @@ async fn clients_have_asked(world: &mut World) -> Step {
 }
 
 /// Lists the keys in database 0. Each must have this prefix.
-/// Fix: Set `InstanceName` to `{1}`.
 #[then(expr = "every key in Redis begins with {string}")]
 async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
     let (keys, wanted) = (world.keys(0, "*").await?, kept(world)?.things.len());
@@ -67,15 +66,14 @@ async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
         return Err(Failure::violated(format!("clients have cached {wanted} things, and Redis has {} keys", keys.len())));
     }
     match keys.iter().find(|key| !key.starts_with(&prefix)) {
-        Some(key) => {
-            Err(Failure::violated(format!("Redis has a key {key}")).pointing_to(world.stage.place_of_service_setting("InstanceName")))
-        }
+        Some(key) => Err(Failure::violated(format!("Redis has a key {key}"))
+            .pointing_to(world.stage.place_of_service_setting("InstanceName"))
+            .fixed_by(format!("Set `InstanceName` to `{prefix}`."))),
         None => Ok(()),
     }
 }
 
 /// Checks how long Redis keeps each kind of item. Needs a table with the columns `what` and `seconds`.
-/// Fix: Set this lifetime to the seconds that the step's table lists for it.
 #[then("the cached items have these TTLs")]
 async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> Step {
     let mut rows = rows(step)?;
@@ -111,7 +109,6 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
 }
 
 /// Texts up to this size must be stored as plain text and longer ones as gzip. Another client must be able to read both.
-/// Fix: Compress every text above {1} bytes: `EnableCompression` or `CompressionThresholdBytes` prevents it.
 #[then(expr = "values of up to {int} bytes are stored as plain text, and longer ones are compressed")]
 async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
     let (endpoint, client, services) = (world.endpoint(0).await?, world.client().await?, cache_clients(world).await?);
@@ -138,7 +135,9 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
             return Err(if length <= threshold {
                 failure.fixed_by(format!("Raise `CompressionThresholdBytes` to {threshold}."))
             } else {
-                failure
+                failure.fixed_by(format!(
+                    "Compress every text above {threshold} bytes: see `EnableCompression` and `CompressionThresholdBytes`."
+                ))
             });
         }
         // Another client gets the same.

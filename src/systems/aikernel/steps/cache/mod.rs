@@ -183,7 +183,6 @@ async fn cache_clients(world: &mut World) -> Step<Vec<Service>> {
 }
 
 /// Waits until every workload that is configured for this Redis says that it is connected to it.
-/// Fix: Give each client the addresses and the password of Redis in its connection string.
 #[given("every client uses the cache")]
 #[then("every client uses the cache")]
 async fn every_client_uses_the_cache(world: &mut World) -> Step {

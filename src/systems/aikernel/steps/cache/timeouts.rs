@@ -32,7 +32,6 @@ async fn redis_is_started_too(world: &mut World) -> Step {
 }
 
 /// Each client must give up connecting after exactly this number of attempts and then answer without the cache.
-/// Fix: Set `ConnectRetry` to {1}.
 #[then(expr = "each client answers without Redis after {int} connection attempts")]
 async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
     let place = world.stage.place_of_service_setting("ConnectRetry");
@@ -45,8 +44,11 @@ async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
         })?;
         let status = status.map_err(|failure| failure.pointing_to(place.clone()))?;
         if status.gave_up_after != attempts {
-            failures
-                .push(Failure::violated(format!("{service} went on after {} attempts", status.gave_up_after)).pointing_to(place.clone()));
+            failures.push(
+                Failure::violated(format!("{service} went on after {} attempts", status.gave_up_after))
+                    .pointing_to(place.clone())
+                    .fixed_by(format!("Set `ConnectRetry` to {attempts}.")),
+            );
         }
         let thing = service.thing("resource", 0).await?;
         if thing.from_cache || thing.text.is_empty() {
@@ -68,7 +70,6 @@ async fn every_redis_is_frozen(world: &mut World) -> Step {
 }
 
 /// Measures how long the clients wait for a frozen Redis. They may take up to 1 second longer than this limit.
-/// Fix: Set `SyncTimeout` and `ConnectTimeout` to {1}.
 #[then(expr = "each client waits {int} ms for an answer, and as long for a connection")]
 async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
     let services = cache_clients(world).await?;

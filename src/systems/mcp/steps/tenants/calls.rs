@@ -50,7 +50,6 @@ pub(super) async fn works_as_before(world: &mut World, server: &Server, tenant: 
 }
 
 /// Calls the server's tool for this tenant. The answer must show the same table, bucket or text as after its registration.
-/// Fix: In the server's code, store each tenant in Redis and load them all at the start.
 #[then(expr = "the {string} server works for the tenant {string} as before")]
 async fn the_server_works_as_before(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
@@ -59,7 +58,11 @@ async fn the_server_works_as_before(world: &mut World, server: String, tenant: S
             let seen = format!("{server} does not know {tenant:?} any more: {seen}");
             // The volume is to blame only if Redis has lost the key.
             let is_lost = matches!(world.stored_tenant(&server, &tenant).await, Ok(None));
-            failures.push(if is_lost { world.stage.blame_persistence(Failure::violated(seen)) } else { server.violation(seen) });
+            failures.push(if is_lost {
+                world.stage.blame_persistence(Failure::violated(seen))?
+            } else {
+                server.violation(seen).fixed_by("In the server's code, load each tenant from Redis at the start.")
+            });
             continue;
         }
         world.stage.note(format!("{server} answers {} for {tenant:?} as before", server.invocation(Purpose::Call)?.tool));

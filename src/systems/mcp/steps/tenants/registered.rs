@@ -242,7 +242,7 @@ async fn it_is_not_kept_yet(world: &mut World) -> Step {
 }
 
 /// Redis must not hold the tenant of the last registration, and the server must have answered with an error or a warning.
-/// Fix: In the server's code, pass an error of Redis on to the caller.
+/// Fix: In the server's code, add a warning to the answer if Redis has not stored the tenant.
 #[then("the caller learns that the tenant was not stored")]
 async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> Step {
     let mut failures = Vec::new();

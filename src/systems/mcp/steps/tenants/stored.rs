@@ -127,7 +127,6 @@ async fn the_tenant_is_stored_as_json(world: &mut World, server: String, tenant:
 }
 
 /// The key `mcp:SERVER:tenant:TENANT` must be in this database, and must not expire.
-/// Fix: In the server's code, select the database that `REDIS_DB` names.
 #[then(expr = "the {string} server has stored the tenant {string} in database {int}")]
 async fn the_tenant_is_stored_in(world: &mut World, server: String, tenant: String, database: u64) -> Step {
     let mut failures = Vec::new();
@@ -150,7 +149,6 @@ async fn the_tenant_is_stored_in_its_own_database(world: &mut World, server: Str
 }
 
 /// Waits up to 30 seconds until the server has saved the tenant, for example after Redis was unavailable.
-/// Fix: Give the server the address and the password of Redis, and let it store each tenant at its registration.
 #[then(expr = "Redis eventually has the tenant {string} of the {string} server")]
 async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String) -> Step {
     for server in server::running_servers(world, &server).await? {

@@ -1,0 +1,202 @@
+//! Advice for a setting or a field that a step found wrong. The rules come first; otherwise its edit must pass the guard.
+
+use super::{
+    correction_edits::{OF_A_MASTER, has, has_all, is_of_sentinel, server_of},
+    guard,
+    proposal::Proposal,
+    values::advise_values,
+};
+use crate::{
+    base::redact::Redactor,
+    manifest::{Place, Releases, pointer},
+    rules::{Facts, causes, check, push_new},
+    verdicts::finding::{Correction, Finding, Fix},
+};
+
+/// The advice for the corrections of a step that failed at `place`, and the line to edit. `None` if no edit is known to be right.
+pub(crate) async fn advise_corrections(
+    facts: &Facts<'_>,
+    asked: &Fix,
+    place: Option<Place>,
+    releases: Option<&Releases>,
+    redactor: &Redactor,
+) -> Option<(Fix, Option<Place>)> {
+    let mut finding = advised(facts, asked, place)?;
+    let cautions = finding.fix.as_ref()?.steps.clone();
+    let of_values = match releases {
+        Some(releases) => Box::pin(advise_values(facts, releases, &mut finding, redactor)).await,
+        None => None,
+    };
+    let mut fix = finding.fix?;
+    for caution in cautions {
+        push_new(&mut fix.steps, caution);
+    }
+    Some((fix, of_values.or(finding.place)))
+}
+
+fn advised(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> Option<Finding> {
+    // If the files have the value, something else changes it at run time.
+    if asked.corrections.iter().any(|correction| has(facts, correction)) {
+        return None;
+    }
+    let subject = facts.redis.server.id.workload.to_string();
+    let mut fix = asked.clone();
+    let finding = Finding { fix: Some(asked.clone()), ..Finding::warning("", subject, String::new(), place) };
+    if let Some(cause) = cause_elsewhere(facts, &finding) {
+        return Some(cause);
+    }
+    let sentences: Option<Vec<String>> = asked.corrections.iter().map(|correction| sentence(facts, correction)).collect();
+    fix.text = format!("{} {}", asked.text, sentences?.join(" ")).trim().to_owned();
+    match Proposal::of(facts.set.all, facts, &finding) {
+        Some(proposal) => {
+            let passed = guard::judge_correction(facts.set.all, &proposal.after).ok()?;
+            fix.caution(passed.cautions(), passed.preparations);
+        }
+        // Scripts often write the options of Sentinel from variables. The guard protects none of them.
+        None if matches!(&asked.corrections[..], [Correction::Setting { name, .. }] if is_of_sentinel(name)) => {}
+        None => return None,
+    }
+    Some(Finding { fix: Some(fix), ..finding })
+}
+
+/// The finding of a rule that knows why the wanted values are not in force, such as a config file that Redis does not read.
+fn cause_elsewhere(facts: &Facts<'_>, wanted: &Finding) -> Option<Finding> {
+    for mut cause in check(facts.set, facts.roles, |_| facts.usage.clone()) {
+        if cause.subject != wanted.subject || !causes::is_about_ignored_setting(&cause.id) {
+            continue;
+        }
+        if Proposal::of(facts.set.all, facts, &cause).is_some_and(|proposal| has_all(&proposal.after, facts, wanted)) {
+            cause.fix.as_mut()?.text.insert_str(0, &format!("{} ", cause.text));
+            return Some(cause);
+        }
+    }
+    None
+}
+
+fn sentence(facts: &Facts<'_>, correction: &Correction) -> Option<String> {
+    let (object, at, value) = match correction {
+        Correction::Setting { name, value } => return setting_sentence(facts, name, value),
+        Correction::Field { object, pointer, value } => (object, pointer, value),
+    };
+    let field = pointer::dotted(&facts.set.get(object)?.json, at);
+    Some(match value {
+        Some(value) => format!("Set `{field}` of {object} to `{value}`."),
+        None => format!("Remove `{field}` from {object}."),
+    })
+}
+
+fn setting_sentence(facts: &Facts<'_>, name: &str, value: &str) -> Option<String> {
+    Some(if name == "quorum" {
+        let sentinels: u64 = facts.sentinels().iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
+        let quorum = value.parse::<u64>().ok().filter(|quorum| (1..=sentinels).contains(quorum))?;
+        format!("Set the quorum, the last number of `sentinel monitor`, to {quorum}.")
+    } else if OF_A_MASTER.contains(&name) {
+        let master = server_of(facts, name)?.config.sentinel_option("monitor")?.values.get(1)?;
+        format!("Set `sentinel {name} {master} {value}`, below `sentinel monitor`.")
+    } else if is_of_sentinel(name) {
+        format!("Set `sentinel {name} {value}`.")
+    } else {
+        format!("Set `{name} {value}`.")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::{Index, ManifestSet, ObjectKey, Roles, applications::Usage};
+    use rstest::rstest;
+    use serde_json::{Value, json};
+
+    const MANIFESTS: &str = "apiVersion: v1
+kind: ConfigMap
+metadata: {name: conf}
+data:
+  redis.conf: |
+    save 300 1
+    maxmemory 8mb
+  sentinel.conf: |
+    sentinel monitor main redis-0.redis 6379 3
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: redis}
+spec:
+  replicas: 3
+  serviceName: redis
+  selector: {matchLabels: {app: redis}}
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      containers:
+      - name: redis
+        image: redis:7.2
+        args: [/conf/redis.conf]
+        resources: {requests: {memory: 64Mi}, limits: {memory: 1Gi}}
+        volumeMounts: [{name: conf, mountPath: /conf}, {name: data, mountPath: /data}]
+      - name: sentinel
+        image: redis:7.2
+        command: [redis-sentinel, /conf/sentinel.conf]
+        volumeMounts: [{name: conf, mountPath: /conf}]
+      volumes: [{name: conf, configMap: {name: conf}}]
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+";
+    const LIMIT: &str = "/spec/template/spec/containers/0/resources/limits/memory";
+
+    fn setting(name: &str, value: &str) -> Correction {
+        Correction::Setting { name: name.into(), value: value.into() }
+    }
+
+    fn field(pointer: &str, value: Value) -> Correction {
+        let object = ObjectKey { kind: "StatefulSet".into(), namespace: "default".into(), name: "redis".into() };
+        Correction::Field { object, pointer: pointer.into(), value: Some(value) }
+    }
+
+    fn advice(manifests: &str, correction: Correction) -> Option<Fix> {
+        let set = ManifestSet::parse(manifests, "a.yaml").expect("manifests");
+        let roles = Roles::of(&set);
+        let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+        advised(&facts, &Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) }, None)?.fix
+    }
+
+    #[rstest]
+    #[case(setting("maxmemory", "16mb"), "Set `maxmemory 16mb`.", "")]
+    #[case(setting("maxmemory", "4mb"), "Set `maxmemory 4mb`.", "below 4 MiB")]
+    #[case(setting("timeout", "300"), "Set `timeout 300`.", "")]
+    #[case(setting("save", "60 5"), "Set `save 60 5`.", "")]
+    #[case(setting("appendonly", "yes"), "Set `appendonly yes`.", "CONFIG SET appendonly yes")]
+    #[case(setting("quorum", "2"), "`sentinel monitor`, to 2.", "")]
+    #[case(setting("failover-timeout", "9000"), "`sentinel failover-timeout main 9000`", "")]
+    #[case(field(LIMIT, json!("2Gi")), "containers[0].resources.limits.memory", "")]
+    #[case(field(LIMIT, json!("128Mi")), "128Mi", "below 128 MiB")]
+    #[case(field("/spec/volumeClaimTemplates/0/spec/resources/requests/storage", json!("2Gi")), "2Gi", "--cascade=orphan")]
+    fn a_caution_comes_from_the_edit(#[case] correction: Correction, #[case] text: &str, #[case] caution: &str) {
+        let fix = advice(MANIFESTS, correction).expect("advice");
+        assert!(fix.text.contains(text) && fix.steps.concat().contains(caution), "{fix:?}");
+        assert_eq!(fix.safe_for_existing_data, caution.is_empty(), "{fix:?}");
+    }
+
+    #[rstest]
+    #[case::already_so(setting("maxmemory", "8388608"))]
+    #[case::less_persistence(setting("appendfsync", "no"))]
+    #[case::unreachable_quorum(setting("quorum", "4"))]
+    #[case::fewer_replicas(field("/spec/replicas", json!(1)))]
+    #[case::limit_below_request(field(LIMIT, json!("32Mi")))]
+    #[case::another_object(field("/metadata/name", json!("other")))]
+    fn an_edit_that_is_useless_or_harmful_is_not_advised(#[case] correction: Correction) {
+        assert_eq!(advice(MANIFESTS, correction), None);
+    }
+
+    #[test]
+    fn the_rule_that_knows_why_a_value_is_not_in_force_comes_first() {
+        let unread = MANIFESTS.replace("args: [/conf/redis.conf]", "args: [--hz, '20']");
+        let fix = advice(&unread, setting("maxmemory", "8mb")).expect("advice");
+        assert!(fix.text.contains("first argument"), "{fix:?}");
+    }
+
+    #[test]
+    fn the_line_of_a_setting_is_its_own_or_that_of_its_config_file() {
+        let roles = Roles::of(&ManifestSet::parse(MANIFESTS, "a.yaml").expect("manifests"));
+        assert_eq!(["maxmemory", "appendonly"].map(|name| roles.redis[0].server.place_of_setting(name).line), [7, 5]);
+        assert_eq!(roles.sentinels[0].server.place_of_setting("quorum").line, 9);
+    }
+}
