@@ -7,11 +7,15 @@ use serde_json::Value;
 const EVICTS: &str =
     "services:\n  base: {image: 'redis:7', restart: always, command: --appendonly yes --maxmemory 16mb --maxmemory-policy allkeys-lru}\n";
 
-/// The fix of the finding with this id.
-fn fix(repository: &Repository, command: &str, id: &str) -> Value {
+fn finding(repository: &Repository, command: &str, id: &str) -> Value {
     let report = repository.run(&format!("{command} --format json")).json();
     let finding = report["findings"].as_array().into_iter().flatten().find(|finding| finding["id"] == id);
-    finding.unwrap_or_else(|| panic!("no {id}: {report:#}"))["fix"].clone()
+    finding.unwrap_or_else(|| panic!("no {id}: {report:#}")).clone()
+}
+
+/// The fix of the finding with this id.
+fn fix(repository: &Repository, command: &str, id: &str) -> Value {
+    finding(repository, command, id)["fix"].clone()
 }
 
 fn advice(repository: &Repository, id: &str) -> String {
@@ -214,4 +218,49 @@ fn fix_changes_a_line_that_suits_the_project_outside_its_path() {
 fn verify_tries_its_advice_too() {
     let fix = fix(&projects(&project("CACHE_URL")), "verify . --event memory-full", "eviction-drops-data");
     assert!(fix["text"].to_string().contains("which would get cache-without-eviction"), "{fix}");
+}
+
+#[test]
+fn a_missing_setting_points_at_the_config_file_and_is_accepted_by_the_file_of_its_container() {
+    let container = "args: [/c/redis.conf]\n        volumeMounts: [{name: c, mountPath: /c}]";
+    let workloads = redis("Deployment", "kv", container, "volumes: [{name: c, configMap: {name: c}}]") + &client("CACHE_URL", "kv");
+    let repository = Repository::of(&[
+        ("conf.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata:\n  redis.conf: |\n    hz 10\n"),
+        ("redis.yaml", &workloads),
+        ("redis-conformance.yaml", "accept: [{finding: memory-unbounded, path: redis.yaml, reason: small}]"),
+    ]);
+    let finding = finding(&repository, "check", "memory-unbounded");
+    assert!(finding["file"] == "conf.yaml" && finding["line"] == 5 && finding["accepted"] == "small", "{finding:#}");
+}
+
+#[test]
+fn a_label_that_keeps_a_client_out_points_at_the_kustomization_that_adds_it() {
+    let policy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: kv}\n\
+        spec: {podSelector: {matchLabels: {app: kv}}, ingress: [{from: [{podSelector: {matchLabels: {app: web}}}]}]}\n";
+    let repository = Repository::of(&[
+        ("kustomization.yaml", "resources: [kv, client.yaml]\n"),
+        ("client.yaml", &client("REDIS_URL", "kv").replace("name: of-kv", "name: web, labels: {app: web}")),
+        ("kv/kustomization.yaml", "resources: [all.yaml]\ncommonLabels:\n  tier: storage\n"),
+        ("kv/all.yaml", &(redis("Deployment", "kv", "", "") + policy)),
+    ]);
+    let finding = finding(&repository, "check", "client-blocked");
+    assert!(finding["file"] == "kv/kustomization.yaml" && finding["line"] == 3, "{finding:#}");
+    assert!(finding["fix"]["text"].to_string().contains("that label too"), "{finding:#}");
+}
+
+#[rstest]
+#[case::a_setting("the setting \"maxmemory\" of Redis is 16 MB", "memory: 16mb", 1)]
+#[case::a_field("the field \"/resources/limits/memory\" of the Redis container is 2 GB", "limit: 2Gi", 2)]
+fn a_failed_step_points_at_the_value_of_a_chart(#[case] step: &str, #[case] values: &str, #[case] line: u64) {
+    let container = "args: [--maxmemory, {{ .Values.memory }}]\n        resources: {limits: {memory: {{ .Values.limit }} }}";
+    let repository = Repository::of(&[
+        ("chart/Chart.yaml", "{apiVersion: v2, name: shop, version: 1.0.0}"),
+        ("chart/templates/all.yaml", &redis("Deployment", "kv", container, "")),
+        ("chart/values.yaml", "memory: 8mb\nlimit: 1Gi\n"),
+        ("own.feature", &format!("Feature: Own\n@OWN-1\nRule: It fits\nScenario: it is tried\nGiven Redis runs\nThen {step}\n")),
+        ("redis-conformance.yaml", "systems: {own: {features: own.feature, manifests: chart}}"),
+    ]);
+    let finding = finding(&repository, "verify own", "OWN-1");
+    assert!(finding["file"].to_string().contains("values.yaml") && finding["line"] == line, "{finding:#}");
+    assert!(finding["fix"]["values"].to_string().contains(values), "{finding:#}");
 }
