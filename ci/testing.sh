@@ -11,7 +11,7 @@ on_other_targets=(--skip={docker,kind,k3d}::{mcp,agentsmith,aikernel}:: --skip=o
 # For ci/test-runner: a missing tool fails.
 export REQUIRE_TOOLS=1
 # Most tests wait for half of their time.
-export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((2 * $(nproc)))}
+export LIBTEST_THREADS=$((2 * $(nproc)))
 # A run compiles our crates once, so the cache of incremental builds would only cost time, memory and disk space.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # The lints come with the build: clippy's compiler makes programs too, so that our own code is read once and dependencies are built once.

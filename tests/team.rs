@@ -70,6 +70,7 @@ fn main() -> ExitCode {
     let trials = trials![
         guarantees_and_events_are_listed_without_a_run,
         a_filter_runs_only_its_test,
+        the_flags_and_variables_of_libtest_are_taken,
         each_test_is_listed_in_exactly_one_shard,
         a_shard_runs_only_its_tests,
         the_events_of_a_system_get_its_values,
@@ -112,7 +113,7 @@ impl Team {
 
     fn test(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env::current_exe().expect("this program"));
-        command.arg0("redis-test").args(arguments).current_dir(self.0.path()).env_remove(SHARD);
+        command.arg0("redis-test").args(arguments).current_dir(self.0.path()).env_remove(SHARD).env_remove("NEXTEST");
         command
     }
 }
@@ -152,6 +153,13 @@ fn a_filter_runs_only_its_test() {
     for name in ["local::shop::SHOP-1", "local::k8s::pod-deleted"] {
         expect(&mut team.test(&[name, "--nocapture"]), 0, &[": 1 scenario,", "1 passed; 0 failed"]);
     }
+}
+
+fn the_flags_and_variables_of_libtest_are_taken() {
+    let team = Team::new(SYSTEM, REDIS);
+    let arguments = ["--no-capture", "local::shop::SHOP-1", "local::k8s::pod-deleted"];
+    expect(team.test(&arguments).env("RUST_TEST_THREADS", "1"), 0, &[": 2 scenarios,", "2 passed; 0 failed"]);
+    expect(team.test(&arguments).env("RUST_TEST_THREADS", "many"), 2, &["invalid value 'many'"]);
 }
 
 fn each_test_is_listed_in_exactly_one_shard() {
@@ -205,6 +213,8 @@ fn a_limit_of_the_target_is_never_a_pass() {
     let text = expect(&mut Team::new(SYSTEM, REDIS).test(&["local::shop", "--include-ignored"]), 101, &parts);
     assert!(!text.contains("violated"), "{text}");
     expect(&mut Team::new(SYSTEM, REDIS).test(&["local::shop::SHOP-2"]), 0, &[parts[2], "0 passed; 0 failed; 1 ignored"]);
+    let in_nextest = ["incomplete: 1 of 2 scenarios not tested", "Nothing was violated"];
+    expect(Team::new(SYSTEM, REDIS).test(&["--exact", "local::shop::SHOP-2"]).env("NEXTEST", "1"), 101, &in_nextest);
 }
 
 fn a_required_event_without_a_test_fails_the_run() {

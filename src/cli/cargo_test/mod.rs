@@ -1,6 +1,7 @@
 //! Guarantees and events as tests of `cargo test`. One `verify` for each target serves all its tests.
 
 mod child;
+mod flags;
 mod outcome;
 mod plan;
 
@@ -11,6 +12,8 @@ use crate::{
 };
 use anyhow::Context as _;
 use child::TargetRun;
+use clap::Parser as _;
+use flags::Flags;
 use libtest_mimic::{Completion, Trial};
 pub(super) use plan::Plan;
 use std::{
@@ -23,6 +26,9 @@ use std::{
     sync::mpsc,
     thread,
 };
+
+const INCOMPLETE_IN_NEXTEST: &str = "Nothing was violated, but nextest cannot skip a test that has started, and would show it as passed. \
+    Use a target that can test all of it, or leave it out: cargo nextest run -E 'not test(=NAME)'";
 
 /// The `main` of a test program in which each guarantee and each event is a test.
 ///
@@ -64,11 +70,11 @@ pub fn cargo_test(arguments: &[&str]) -> ExitCode {
             .map_or_else(|error| error, |this| process::Command::new(this).arg0(PROGRAM).args(env::args_os().skip(2)).exec());
         return describe(&anyhow::Error::from(error).context("the test program cannot run itself").into()).into();
     }
-    hidden::played()
-        .unwrap_or_else(|| run(arguments, &libtest_mimic::Arguments::from_args()).unwrap_or_else(|problem| describe(&problem).into()))
+    hidden::played().unwrap_or_else(|| run(arguments, &Flags::parse()).unwrap_or_else(|problem| describe(&problem).into()))
 }
 
-fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCode, Problem> {
+fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
+    let options = &flags.common;
     let has_flag = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
     let shard = if has_flag("--shard") { None } else { shard::flag_of_variable()? };
     let arguments = &[shard.as_deref().as_slice(), arguments].concat();
@@ -100,10 +106,10 @@ fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCod
         for test in plan::tests(&cases, &place) {
             let (sender, receiver) = mpsc::channel();
             let trial = trial(&test.name, receiver).with_ignored_flag(test.is_variant);
-            if options.list || options.is_filtered_out(&trial) || options.is_ignored(&trial) {
-                run.skipped.push(test.name);
-            } else {
+            if flags.runs(&trial) {
                 run.waiting.insert(test.name, sender);
+            } else {
+                run.skipped.push(test.name);
             }
             trials.push(trial);
         }
@@ -113,11 +119,9 @@ fn run(arguments: &[&str], options: &libtest_mimic::Arguments) -> Result<ExitCod
             runs.push(run);
         }
     }
-    // Each test only waits for its outcome. With a thread for each, the outcomes appear as they come.
-    let options = libtest_mimic::Arguments { test_threads: Some(trials.len().max(2)), ..options.clone() };
-    let shows_progress = options.nocapture;
+    let shows_progress = flags.shows_progress();
     let runs = thread::spawn(move || runs.into_iter().map(|run| run.execute(shows_progress)).collect::<Vec<_>>());
-    let mut conclusion = libtest_mimic::run(&options, trials);
+    let mut conclusion = libtest_mimic::run(&flags.for_report(&trials), trials);
     for summary in runs.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
         summary.notes.iter().chain(&summary.failure).for_each(|text| print_error(text));
         conclusion.num_failed += u64::from(summary.failure.is_some());
@@ -133,6 +137,9 @@ fn local_jobs() -> usize {
 fn trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
     Trial::ignorable_test(name, move || match outcome.recv()? {
         TestOutcome::Passed { .. } => Ok(Completion::Completed),
+        TestOutcome::Incomplete { reason } if env::var_os("NEXTEST").is_some() => {
+            Err(format!("incomplete: {}\n{INCOMPLETE_IN_NEXTEST}", crate::report::inert(&reason)).into())
+        }
         TestOutcome::Incomplete { reason } => Ok(Completion::ignored_with(crate::report::inert(&reason))),
         TestOutcome::Failed { report } => Err(report.into()),
     })
