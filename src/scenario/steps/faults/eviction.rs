@@ -14,7 +14,7 @@ use crate::{
     targets::{Capability, Target, TargetError},
 };
 use cucumber::{then, when};
-use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus as Status};
+use serde::Deserialize;
 use std::time::Duration;
 
 /// A moment after pods or a budget have changed, its status says so.
@@ -104,6 +104,20 @@ async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
     }
     let failure = Failure::violated(format!("{budget} keeps {kept} of {pods} pods, so a drain may evict the majority"));
     Err(failure.pointing_to(world.stage.place_around(|_| vec![budget.clone()], "/spec/minAvailable")))
+}
+
+#[derive(Deserialize)]
+struct PodDisruptionBudget {
+    status: Option<Status>,
+}
+
+/// In k8s-openapi, the types of these fields depend on the Kubernetes version that a team's crate chooses.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    current_healthy: i32,
+    desired_healthy: i32,
+    expected_pods: i32,
 }
 
 impl Stage {
