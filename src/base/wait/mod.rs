@@ -90,14 +90,19 @@ impl Until {
             if Instant::now() >= deadline {
                 return Err(TimedOut { what, waited: start.elapsed(), last, blind }.into());
             }
-            let nap = nap(self.every.min(deadline.saturating_duration_since(Instant::now())));
-            match &mut self.changes {
-                Some(changes) => tokio::select! {
-                    () = nap => {}
-                    changed = changes.changed() => if changed.is_err() { self.changes = None },
-                },
-                None => nap.await,
-            }
+            self.next_poll(deadline).await;
+        }
+    }
+
+    /// Apart from [`Self::met`], which is compiled once for each caller.
+    async fn next_poll(&mut self, deadline: Instant) {
+        let nap = nap(self.every.min(deadline.saturating_duration_since(Instant::now())));
+        match &mut self.changes {
+            Some(changes) => tokio::select! {
+                () = nap => {}
+                changed = changes.changed() => if changed.is_err() { self.changes = None },
+            },
+            None => nap.await,
         }
     }
 }
