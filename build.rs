@@ -15,6 +15,7 @@ fn main() -> io::Result<()> {
     let root = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").ok_or_else(|| io::Error::other("cargo names no CARGO_MANIFEST_DIR"))?);
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("cargo names no OUT_DIR"))?);
     println!("cargo::rustc-env=REDIS_CONFORMANCE_BUILD={}", digest(&root)?);
+    println!("cargo::rustc-env=REDIS_CONFORMANCE_TRIPLE={}", env::var("TARGET").map_err(io::Error::other)?);
     fs::write(out.join("embedded.rs"), embedded(&root, &["features", "k8s"], "include_bytes")?)?;
     fs::write(out.join("rendered.rs"), embedded(&root, &["fixtures/rendered"], "include_str")?)?;
     fs::write(out.join("explanations.rs"), explanations(&root)?)

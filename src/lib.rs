@@ -1,11 +1,48 @@
-//! Proves that what a document promises about a Redis deployment is true of its Kubernetes manifests.
+//! Runs your Kubernetes or Compose manifests with real Redis, breaks things on purpose, and checks what survives.
 //!
-//! This library is the inside of the program `redis-conformance`. It offers these things to other programs, which keep working from one release
-//! to the next:
+//! # A fixture
+//!
+//! ```no_run
+//! use redis_conformance::{Deployment, redis::AsyncTypedCommands as _};
+//!
+//! # /*
+//! #[tokio::test]
+//! # */
+//! async fn baskets_survive() -> Result<(), Box<dyn std::error::Error>> {
+//!     let shop = Deployment::start("k8s").await?;
+//!     shop.connection().await?.sadd("basket:alice", "tea").await?;
+//!     shop.step("When Redis is deleted").await?;
+//!     shop.step("Then Redis recovers within 30 seconds").await?;
+//!     assert!(shop.connection().await?.sismember("basket:alice", "tea").await?);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The pods run in a child process. Put this into `examples/redis-conformance.rs` of your crate, and `cargo test` builds its program:
+//!
+//! ```no_run
+//! fn main() -> std::process::ExitCode {
+//!     redis_conformance::cli::main()
+//! }
+//! ```
+//!
+//! The folder `examples/shop` of the repository is a whole crate to copy.
+//!
+//! # Cargo features
+//!
+//! | feature | gives |
+//! |---|---|
+//! | `docker` | the target `docker`, which is the default on macOS |
+//! | `kind`, `k3d` | the target of that name; `kind` also gives `cluster` |
+//!
+//! # What the library offers
+//!
+//! These items keep working from one release to the next:
 //!
 //! * [`cargo_test`] makes each guarantee and each event a test of `cargo test`.
 //! * [`Steps`] adds your own steps in Rust to such a test program.
-//! * [`Deployment`] runs your manifests for a plain test, breaks them on purpose, and gives your code a client or an address.
+//! * [`Deployment`] runs your manifests for a plain test, breaks them on purpose, and gives your code a client of [`redis`] or an address.
+//! * [`DeploymentWorld`] adds the built-in steps to your cucumber-rs suite.
 //! * [`cli::main`] runs the whole program, as part of a program of your own.
 //! * [`manifest::ManifestSet`] reads manifests: the objects that `kubectl apply` would send for a file, a folder or a kustomization, each field
 //!   with its file, line and column.
@@ -17,9 +54,10 @@ extern crate cucumber as cucumber_rs;
 extern crate self as cucumber;
 pub use cli::{
     cargo_test::cargo_test,
-    own_code::{Answer, Deployment, DeploymentBuilder, Error, Scenario, StepFn, Steps},
+    own_code::{Answer, Deployment, DeploymentBuilder, DeploymentWorld, Error, Scenario, StepFn, Steps},
 };
 use cucumber_rs::{Parameter, World, feature, gherkin, given, step, tag, then, when};
+pub use redis;
 use scenario::steps::codegen;
 
 mod base;

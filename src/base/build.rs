@@ -5,3 +5,25 @@ pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-", env!("R
 
 /// The digest alone, which `build.rs` computes.
 pub(crate) const DIGEST: &str = env!("REDIS_CONFORMANCE_BUILD");
+
+/// The platform that it is built for, such as `x86_64-unknown-linux-gnu`.
+pub(crate) const TRIPLE: &str = env!("REDIS_CONFORMANCE_TRIPLE");
+
+/// The hidden argument with which the program prints its [`identity`].
+pub(crate) const IDENTIFY: &str = "__build";
+
+/// Equal for two builds that have the same sources and targets.
+pub(crate) fn identity() -> String {
+    format!("{VERSION} [{}]", target_features().join(","))
+}
+
+/// The enabled Cargo features that add targets.
+pub(crate) fn target_features() -> Vec<&'static str> {
+    let all = [
+        ("docker", cfg!(feature = "docker")),
+        ("kind", cfg!(feature = "kind")),
+        ("k3d", cfg!(feature = "k3d")),
+        ("kube", cfg!(feature = "kube")),
+    ];
+    all.into_iter().filter(|(_, is_enabled)| *is_enabled).map(|(name, _)| name).collect()
+}

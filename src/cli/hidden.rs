@@ -1,13 +1,14 @@
 //! The parts that this program plays under another name or a hidden first argument; it is their front door only.
 
 use crate::{
+    base::build,
     plan::example_server,
     scenario::runbook::kubectl,
     survival::traffic::agent,
     systems::BUILT_INS,
     targets::{image, local::node},
 };
-use std::process::ExitCode;
+use std::{env, process::ExitCode};
 
 /// Plays the part that the program was started for, if it was started for one; to be called before anything else.
 pub(super) fn played() -> Option<ExitCode> {
@@ -18,4 +19,11 @@ pub(super) fn played() -> Option<ExitCode> {
         .or_else(|| kubectl::is_called().then(kubectl::main))
         .or_else(|| example_server::played(BUILT_INS.servers()))
         .or_else(|| node::dispatch(super::within))
+        .or_else(identify)
+}
+
+fn identify() -> Option<ExitCode> {
+    env::args_os().nth(1).filter(|first| first == build::IDENTIFY)?;
+    println!("{}", build::identity());
+    Some(ExitCode::SUCCESS)
 }

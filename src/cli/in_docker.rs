@@ -1,6 +1,12 @@
 //! Docker: the same command once more in a container, with the files that it reads and writes.
 
-use super::{Arguments, Command, Problem, images::images as images_of, target::check_docker_host, what::What};
+use super::{
+    Arguments, Command, Problem,
+    images::images as images_of,
+    own_code::forward,
+    target::check_docker_host,
+    what::{EVIDENCE, What},
+};
 use crate::{
     base::root::Root,
     config_file,
@@ -8,10 +14,15 @@ use crate::{
     manifest,
     report::{ColorWhen, Style},
     scenario::{
+        protocol::Request,
         selection::{Selection, home},
         steps::own::rust_steps,
     },
-    targets::{docker, docker::ContainerCommand, image::is_without_registries},
+    targets::{
+        docker,
+        docker::{ContainerCommand, Conversation, NodeImage},
+        image::is_without_registries,
+    },
     verdicts::Exit,
 };
 use anyhow::Context as _;
@@ -26,9 +37,10 @@ use tokio::runtime::Builder;
 /// Runs the command of this process in Docker.
 pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
     check_docker_host()?;
-    let (config, evidence, what) = (arguments.config()?, &what.evidence_root()?, &what.selection());
+    let config = arguments.config()?;
+    let selection = &what.selection();
     let mut container_command =
-        ContainerCommand { reads: reads(&config, arguments.config.as_deref(), what), ..ContainerCommand::default() };
+        ContainerCommand { reads: reads(&config, arguments.config.as_deref(), selection), ..ContainerCommand::default() };
     container_command.variables.extend(config.clients.iter().filter_map(|client| client.password_env.clone()));
     // There, nothing is a terminal.
     if arguments.color == ColorWhen::Auto
@@ -39,20 +51,15 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
     }
     container_command.arguments.extend(env::args_os().skip(1));
     if !is_without_registries() {
-        container_command.images = images(&config, what)?;
+        container_command.images = images(&config, selection)?;
     }
-    if what.reads_standard_input() {
+    if selection.reads_standard_input() {
         container_command.input = manifest::standard_input().context("standard input cannot be read")?;
     }
-    if *evidence != what.evidence {
-        let words = &mut container_command.arguments;
-        let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
-        words.splice(end_of_flags..end_of_flags, ["--evidence".into(), evidence.into()]);
+    let is_fixture = matches!(&arguments.command, Command::Verify(verify) if matches!(verify.request, Some(Request::Serve)));
+    if !is_fixture || what.evidence != Path::new(EVIDENCE) {
+        fetch_evidence(&mut container_command, what)?;
     }
-    fs::create_dir_all(evidence)
-        .and_then(|()| tempfile::tempfile_in(evidence))
-        .with_context(|| format!("evidence cannot be written to {}; name another folder by --evidence", evidence.display()))?;
-    container_command.writes.push(evidence.clone());
     if let Command::Verify(verify) = &arguments.command {
         container_command.reads.extend(verify.documents(&config)?.into_values().flatten().map(|document| document.path));
     }
@@ -66,9 +73,25 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
     container_command.reads.extend(files.iter().cloned());
     container_command.writes.extend(files);
     let is_cargo_test = matches!(&arguments.command, Command::Verify(verify) if verify.is_cargo_test());
-    let run = if is_cargo_test || !rust_steps().is_empty() { docker::run_in_new_image } else { docker::run };
-    let code = run(&container_command).map_err(anyhow::Error::from)?;
+    let image = if is_cargo_test || !rust_steps().is_empty() { NodeImage::OfTestProgram } else { NodeImage::OfVersion };
+    let with_test: Conversation = |run, agent| Box::pin(forward::converse(run, agent));
+    let code = docker::run_in(image, &container_command, is_fixture.then_some(with_test)).map_err(anyhow::Error::from)?;
     Ok(code.unwrap_or_else(|| Exit::Interrupted.into()))
+}
+
+/// Lets the evidence come back from the container.
+fn fetch_evidence(container_command: &mut ContainerCommand, what: &What) -> anyhow::Result<()> {
+    let evidence = &what.evidence_root()?;
+    if *evidence != what.evidence {
+        let words = &mut container_command.arguments;
+        let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
+        words.splice(end_of_flags..end_of_flags, ["--evidence".into(), evidence.into()]);
+    }
+    fs::create_dir_all(evidence)
+        .and_then(|()| tempfile::tempfile_in(evidence))
+        .with_context(|| format!("evidence cannot be written to {}; name another folder by --evidence", evidence.display()))?;
+    container_command.writes.push(evidence.clone());
+    Ok(())
 }
 
 /// The images of the manifests that the command is about. What is wrong with those, the command itself says.

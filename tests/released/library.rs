@@ -46,6 +46,13 @@ async fn own_code_still_compiles() -> Result<ExitCode, redis_conformance::Error>
     Ok(steps.timeout(std::time::Duration::MAX).cargo_test(&[]))
 }
 
+#[expect(dead_code, reason = "the types are the test")]
+async fn a_cucumber_world_still_compiles<W: redis_conformance::DeploymentWorld>(world: &W) -> Option<cucumber::step::Collection<W>> {
+    let _: &cucumber::gherkin::Scenario = world.scenario()?;
+    let _: redis_conformance::redis::aio::MultiplexedConnection = world.deployment()?.connection().await.ok()?;
+    Some(W::all_steps())
+}
+
 #[tokio::test]
 async fn manifests_are_still_read_with_their_places() {
     let path = shop::files().join("manifests/shop.yaml");

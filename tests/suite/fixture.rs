@@ -179,10 +179,8 @@ async fn what_does_not_start_is_named() {
         (builder(sound.path()).first_step(format!("Given Redis runs\n{UNFOUNDED}")), "nothing happened to Redis"),
         (builder(sound.path()).first_step(format!("log in with {PASSWORD}")), "the first step is no step; begin it with Given"),
         (builder(sound.path()).args(["--valeus", "a.yaml"]), "unexpected argument '--valeus'"),
-        (
-            builder(sound.path()).args(["--target", "docker"]),
-            if cfg!(feature = "docker") { "use local or kind" } else { "built without it" },
-        ),
+        #[cfg(not(feature = "docker"))]
+        (builder(sound.path()).args(["--target", "docker"]), "built without it"),
     ];
     for (builder, words) in refused {
         let error = builder.start().await.expect_err(words);
@@ -220,6 +218,7 @@ async fn a_wrong_program_gets_the_command_that_installs_the_right_one(#[case] sc
     }
     let error = Deployment::builder(".").program(program).start().await.expect_err("it is not the program").to_string();
     assert!(error.contains(words) && error.contains("run: cargo install --locked --path "), "{error}");
+    assert!(error.contains("examples/redis-conformance.rs"), "{error}");
     let features = error.rsplit_once("' --features ").map_or("", |(_, features)| features);
     let enabled = [cfg!(feature = "docker"), cfg!(feature = "kind"), cfg!(feature = "k3d")];
     assert_eq!(["docker", "kind", "k3d"].map(|name| features.contains(name)), enabled, "{error}");

@@ -9,6 +9,7 @@ mod charts;
 mod cli;
 mod cli_reports;
 mod compose;
+mod cucumber_world;
 mod features_bind;
 mod first_run;
 mod fix;

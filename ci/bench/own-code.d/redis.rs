@@ -9,14 +9,14 @@ struct Shop {
 }
 
 async fn adds(shop: &mut Scenario<Shop>, customer: String, item: String) -> anyhow::Result<()> {
-    let mut redis = shop.deployment.redis().await?.get_multiplexed_async_connection().await?;
+    let mut redis = shop.deployment.connection().await?;
     redis.rpush(customer, &item).await?;
     shop.state.items.push(item);
     Ok(())
 }
 
 async fn has_everything(shop: &mut Scenario<Shop>, customer: String) -> anyhow::Result<()> {
-    let mut redis = shop.deployment.redis().await?.get_multiplexed_async_connection().await?;
+    let mut redis = shop.deployment.connection().await?;
     assert_eq!(redis.lrange(customer, 0, -1).await?, shop.state.items);
     Ok(())
 }

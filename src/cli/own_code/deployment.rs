@@ -4,8 +4,12 @@ use crate::{
     report::inert,
     scenario::protocol::{Answered, Ask, Question, Refusal, Replied, Reply, Served},
 };
-use std::{fmt, net::SocketAddr};
+use redis::{AsyncConnectionConfig, aio::MultiplexedConnection};
+use std::{fmt, net::SocketAddr, time::Duration};
 use tokio::sync::{mpsc::UnboundedSender, oneshot};
+
+/// Longer than Sentinel takes to replace a frozen master with its default settings.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running deployment of your manifests.
 ///
@@ -13,8 +17,7 @@ use tokio::sync::{mpsc::UnboundedSender, oneshot};
 /// Calls are served one after the other. Connections keep working meanwhile.
 ///
 /// ```no_run
-/// use redis::AsyncTypedCommands as _;
-/// use redis_conformance::Deployment;
+/// use redis_conformance::{Deployment, redis::AsyncTypedCommands as _};
 /// use rstest::{fixture, rstest};
 ///
 /// #[fixture]
@@ -28,11 +31,10 @@ use tokio::sync::{mpsc::UnboundedSender, oneshot};
 /// #[tokio::test]
 /// async fn baskets_survive(#[future(awt)] shop: Deployment) -> anyhow::Result<()> {
 /// # */
-///     let redis = shop.redis().await?;
-///     redis.get_multiplexed_async_connection().await?.sadd("basket:alice", "tea").await?;
+///     shop.connection().await?.sadd("basket:alice", "tea").await?;
 ///     shop.step("When Redis is deleted").await?;
 ///     shop.step("Then Redis recovers within 30 seconds").await?;
-///     assert!(redis.get_multiplexed_async_connection().await?.sismember("basket:alice", "tea").await?);
+///     assert!(shop.connection().await?.sismember("basket:alice", "tea").await?);
 ///     Ok(())
 /// }
 /// ```
@@ -114,6 +116,17 @@ impl Deployment {
         redis::Client::open(self.redis_url().await?).map_err(|error| Error(Refusal::no_verdict(format!("no client can be made: {error}"))))
     }
 
+    /// A new connection of [`Self::redis`] that waits up to a minute to connect and for each reply. By default, `redis` waits half a second
+    /// for a reply, which a failover or a busy machine exceeds.
+    ///
+    /// # Errors
+    /// As [`Self::redis`], or the master does not accept the connection.
+    pub async fn connection(&self) -> Result<MultiplexedConnection, Error> {
+        let config = AsyncConnectionConfig::new().set_connection_timeout(Some(TIMEOUT)).set_response_timeout(Some(TIMEOUT));
+        let connected = self.redis().await?.get_multiplexed_async_connection_with_config(&config).await;
+        connected.map_err(|error| Error(Refusal::no_verdict(format!("the master does not accept a connection: {error}"))))
+    }
+
     /// The URL behind [`Self::redis`], for any other client. It holds the password.
     ///
     /// # Errors
@@ -123,7 +136,7 @@ impl Deployment {
         Ok(url.0)
     }
 
-    async fn ask(&self, ask: Ask) -> Result<Reply, Error> {
+    pub(super) async fn ask(&self, ask: Ask) -> Result<Reply, Error> {
         self.pass_on(ask).await.map_err(Error)
     }
 

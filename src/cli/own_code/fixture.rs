@@ -1,23 +1,24 @@
-//! Starts a deployment for a plain test, through the installed program.
+//! Starts a deployment for a plain test, through the program in a child process.
 
-use super::deployment::{Deployment, Error, ended, show_notes};
-use crate::scenario::protocol::{Ask, PROGRAM, Served};
+use super::{
+    deployment::{Deployment, Error, ended, show_notes},
+    program,
+};
+use crate::scenario::protocol::{Ask, Served};
 use std::{
-    env,
     ffi::{OsStr, OsString},
     fmt,
     path::{Path, PathBuf},
 };
 use tokio::sync::{mpsc::unbounded_channel, oneshot};
 
-/// Names the program.
-const VARIABLE: &str = "REDIS_CONFORMANCE";
-
 impl Deployment {
     /// Runs manifests on this machine, and waits until Redis is ready. `manifests` is a path that `verify` takes, or the name of a system.
     ///
     /// Each call makes a cluster of its own, so tests can run in parallel. Dropping the deployment ends its pods and waits for that. They
     /// also end if the test is killed. Remarks of the run, such as a stand-in for an image or a Secret, go to standard error.
+    ///
+    /// Your crate needs [`examples/redis-conformance.rs`](crate#a-fixture), unless the program is installed.
     ///
     /// # Errors
     /// The program `redis-conformance` is missing or of another build, the manifests cannot be read, or Redis does not start.
@@ -29,7 +30,7 @@ impl Deployment {
     pub fn builder(manifests: impl AsRef<Path>) -> DeploymentBuilder {
         DeploymentBuilder {
             manifests: manifests.as_ref().to_owned(),
-            program: env::var_os(VARIABLE).unwrap_or_else(|| PROGRAM.into()),
+            program: None,
             arguments: Vec::new(),
             first_step: "Given Redis runs".into(),
         }
@@ -52,7 +53,7 @@ impl Deployment {
 #[must_use = "nothing runs until `start` is awaited"]
 pub struct DeploymentBuilder {
     manifests: PathBuf,
-    program: OsString,
+    program: Option<OsString>,
     arguments: Vec<OsString>,
     first_step: String,
 }
@@ -76,9 +77,10 @@ impl DeploymentBuilder {
         Self { first_step: text.into(), ..self }
     }
 
-    /// Runs this program. The default is the one that the variable `REDIS_CONFORMANCE` names, or else `redis-conformance` in `PATH`.
+    /// Runs this program. The default is the one that the variable `REDIS_CONFORMANCE` names, or else your crate's
+    /// `examples/redis-conformance.rs`, or else `redis-conformance` in `PATH`.
     pub fn program(self, program: impl AsRef<OsStr>) -> Self {
-        Self { program: program.as_ref().to_owned(), ..self }
+        Self { program: Some(program.as_ref().to_owned()), ..self }
     }
 
     /// Runs the manifests, and waits until the first step has passed.
@@ -87,6 +89,7 @@ impl DeploymentBuilder {
     /// As [`Deployment::start`].
     pub async fn start(self) -> Result<Deployment, Error> {
         let Self { manifests, program, mut arguments, first_step } = self;
+        let program = program.map_or_else(program::find, Ok).map_err(Error)?;
         arguments.extend(["--".into(), manifests.into()]);
         let ((asks, questions), (starter, started)) = (unbounded_channel(), oneshot::channel());
         let served = Served::start(&program, &arguments, (Ask::Steps(first_step), starter), questions).map_err(Error)?;

@@ -34,9 +34,6 @@ const UNREADABLE: &str = "a call of the test cannot be read; use one build for t
 /// Tells the test that its request is understood, and refuses what cannot be served.
 pub(in crate::cli) fn accept(what: &What) -> Result<(), Problem> {
     Message::Accepted.send().context("standard output cannot be written to")?;
-    if what.place.target == "docker" {
-        return Err(Problem::usage("a test cannot reach the ports within the container of the target docker; use local or kind"));
-    }
     if what.selection().reads_standard_input() {
         return Err(Problem::usage("a fixture cannot read manifests from standard input; write them to a file"));
     }
@@ -63,7 +60,7 @@ pub(in crate::cli) fn run(mut what: What, config: &Config) -> Result<Exit, Probl
 }
 
 /// The lines of standard input. Its end interrupts the run, also while a cluster is being created.
-fn read_input() -> anyhow::Result<UnboundedReceiver<String>> {
+pub(super) fn read_input() -> anyhow::Result<UnboundedReceiver<String>> {
     let (sender, lines) = unbounded_channel();
     let reader = thread::Builder::new().name("input".into()).spawn(move || {
         let _until_the_end = io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line));

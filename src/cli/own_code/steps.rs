@@ -24,8 +24,7 @@ use std::{
 /// This is a whole test program, with `harness = false` as for [`cargo_test`](crate::cargo_test):
 ///
 /// ```no_run
-/// use redis::AsyncTypedCommands as _;
-/// use redis_conformance::{Scenario, Steps};
+/// use redis_conformance::{Scenario, Steps, redis::AsyncTypedCommands as _};
 ///
 /// #[derive(Default)]
 /// struct Shop {
@@ -33,13 +32,13 @@ use std::{
 /// }
 ///
 /// async fn adds(shop: &mut Scenario<Shop>, customer: String, item: String) -> anyhow::Result<()> {
-///     let mut redis = shop.deployment.redis().await?.get_multiplexed_async_connection().await?;
+///     let mut redis = shop.deployment.connection().await?;
 ///     shop.state.added += redis.sadd(customer, item).await?;
 ///     Ok(())
 /// }
 ///
 /// async fn has_everything(shop: &mut Scenario<Shop>, customer: String) -> anyhow::Result<()> {
-///     let mut redis = shop.deployment.redis().await?.get_multiplexed_async_connection().await?;
+///     let mut redis = shop.deployment.connection().await?;
 ///     assert_eq!(redis.scard(customer).await?, shop.state.added);
 ///     Ok(())
 /// }

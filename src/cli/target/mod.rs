@@ -7,7 +7,7 @@ mod local;
 use super::Problem;
 use crate::{
     base::{
-        host,
+        build, host,
         host::{ThisHost, pods},
     },
     config_file::Config,
@@ -75,7 +75,7 @@ fn known(name: &str) -> Result<String, String> {
 
 /// Whether this program was built with a cargo feature.
 pub(super) fn has_feature(name: &str) -> bool {
-    [("docker", cfg!(feature = "docker")), ("kind", cfg!(feature = "kind")), ("k3d", cfg!(feature = "k3d"))].contains(&(name, true))
+    build::target_features().contains(&name)
 }
 
 /// The targets that have cargo tests: those of this build that need no further flag.

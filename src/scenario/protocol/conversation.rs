@@ -12,6 +12,8 @@ use tokio::sync::oneshot;
 pub(crate) enum Ask {
     /// Run these lines of Gherkin.
     Steps(String),
+    /// Run this step, which may prepare for the later ones. `None` is a step of the team.
+    StepBefore { step: ParsedStep, later: Vec<Option<ParsedStep>> },
     /// Reply for the steps before the team's code, as if it had run them.
     Earlier,
     /// Give the answers to the last request.
@@ -20,6 +22,15 @@ pub(crate) enum Ask {
     Service(String),
     /// Give a URL on loopback for the master, with the login.
     Master,
+}
+
+/// A step that the team's own Cucumber has read.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ParsedStep {
+    /// With its keyword.
+    pub(crate) line: String,
+    pub(crate) doc_string: Option<String>,
+    pub(crate) table: Option<Vec<Vec<String>>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -12,12 +12,12 @@ mod served;
 
 use crate::base::build::VERSION;
 pub(crate) use child::{Call, Ended, PROGRAM};
-pub(crate) use conversation::{Answered, Ask, Hidden, Question, Refusal, Replied, Reply, answer};
+pub(crate) use conversation::{Answered, Ask, Hidden, ParsedStep, Question, Refusal, Replied, Reply, answer};
 pub(crate) use reply::{Message, Remark, RemarkKind, Results, TestOutcome};
 pub(crate) use request::{Comparison, Request, TestFilter};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
-pub(crate) use served::Served;
+pub(crate) use served::{EXAMPLE, Served};
 
 /// Its shape never changes, so that any two versions of the program recognise each other.
 #[derive(Serialize, Deserialize)]

@@ -1,11 +1,12 @@
 //! What a run tells its caller.
 
-use super::{conversation::Replied, encode};
+use super::{DecodeError, conversation::Replied, decode, encode};
 use crate::verdicts::{ScenarioResult, Verdict};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
     io::{self, Write as _},
+    str::FromStr,
 };
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,6 +36,14 @@ impl Message {
 
     pub(crate) fn send(&self) -> io::Result<()> {
         writeln!(io::stdout(), "{}", self.line()?)
+    }
+}
+
+impl FromStr for Message {
+    type Err = DecodeError;
+
+    fn from_str(line: &str) -> Result<Self, DecodeError> {
+        decode(line)
     }
 }
 

@@ -1,11 +1,11 @@
-//! Starts the installed program for a fixture, and passes questions to it. The run ends with its standard input, so also with a killed test.
+//! Starts the program for a fixture, and passes questions to it. The run ends with its standard input, so also with a killed test.
 
 use super::{
     DecodeError, Message, Request, VERSION,
     conversation::{Ask, Question, Refusal, Replied, answer},
     decode,
 };
-use crate::report::inert;
+use crate::{base::build, report::inert};
 use std::{
     collections::BTreeSet,
     ffi::{OsStr, OsString},
@@ -17,6 +17,8 @@ use std::{
 };
 use tokio::sync::mpsc::UnboundedReceiver;
 
+/// The file with which a team's crate has the program.
+pub(crate) const EXAMPLE: &str = "examples/redis-conformance.rs";
 /// How much of the log is shown if the run sent no error.
 const LAST_LINES: usize = 20;
 
@@ -154,16 +156,14 @@ impl Program {
 
 /// Cargo keeps the source of this library, and a program that is built from it speaks the same protocol.
 fn installation() -> String {
-    let all = [
-        ("docker", cfg!(feature = "docker")),
-        ("kind", cfg!(feature = "kind")),
-        ("k3d", cfg!(feature = "k3d")),
-        ("kube", cfg!(feature = "kube")),
-    ];
-    let enabled: Vec<&str> = all.into_iter().filter(|(_, is_enabled)| *is_enabled).map(|(name, _)| name).collect();
+    let enabled = build::target_features();
     let features = if enabled.is_empty() { String::new() } else { format!(" --features {}", enabled.join(",")) };
     let command = format!("cargo install --locked --path '{SOURCE}'{features}");
-    format!("this library needs redis-conformance {VERSION}; to install it, run: {command}")
+    let main = "fn main() -> std::process::ExitCode { redis_conformance::cli::main() }";
+    format!(
+        "this library needs redis-conformance {VERSION}. `cargo test` builds it if your crate has {EXAMPLE} with this line:\n  {main}\n\
+         To install it instead, run: {command}"
+    )
 }
 
 const SOURCE: &str = env!("CARGO_MANIFEST_DIR");

@@ -1,17 +1,18 @@
 //! One container: it lives as long as this process does, and runs one command.
 
-use super::{DockerError, INSIDE, LABEL, Signals, error::no_image, files};
+use super::{DockerError, INSIDE, LABEL, Signals, files};
 use crate::{
     base::wait::{Look, Until},
-    targets::{image::build::build, image_store::STANDS_FOR},
+    targets::{Attached, image_store::STANDS_FOR},
 };
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryStreamExt as _, future::LocalBoxFuture};
 use std::{
     env,
     ffi::OsString,
     fs::File,
-    io::{self, Write as _},
+    io::{self, Write},
     path::Path,
+    pin::pin,
     time::Duration,
 };
 use testcontainers::{
@@ -26,7 +27,8 @@ use testcontainers::{
     },
     runners::AsyncRunner as _,
 };
-use tokio_util::io::ReaderStream;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio_util::io::{ReaderStream, StreamReader};
 
 /// The first process reads from a pipe, and ends when nobody holds the other end any more. The first process to start makes the pipe.
 const FIRST: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat /leash";
@@ -38,7 +40,10 @@ mkfifo -m 600 /leash 2>/dev/null; exec cat >/leash"#;
 /// Says its number, by which signals reach the command. Images that came along are there for it first.
 const COMMAND: &str = r#"echo $$
 if [ -e /redis-conformance-images ]; then redis-conformance images load /redis-conformance-images >/dev/null; fi
-exec "$@" </redis-conformance-input"#;
+exec "$@""#;
+
+/// Talks to a command until its output ends. It also gets a traffic agent in the container, which reaches the command's ports.
+pub(crate) type Conversation = fn(command: Attached, agent: Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>;
 
 /// A running container of ours.
 pub(super) struct Container {
@@ -51,16 +56,8 @@ impl Container {
     /// Starts a container that ends with this process.
     ///
     /// # Errors
-    /// When the image cannot be built or Docker refuses.
+    /// When Docker refuses.
     pub(super) async fn start(docker: Docker, image: &str) -> Result<Self, DockerError> {
-        match docker.inspect_image(image).await {
-            Ok(_) => {}
-            Err(Refusal::DockerResponseServerError { status_code: 404, .. }) => build(image).await.map_err(|error| {
-                eprintln!("the image cannot be built: {error:#}");
-                no_image()
-            })?,
-            Err(other) => return Err(DockerError::of("to look for the image", other)),
-        }
         let (container, needs_admin) = Self::create(docker.clone(), image, false).await?;
         if !needs_admin {
             return Ok(container);
@@ -139,29 +136,47 @@ impl Container {
     }
 
     /// Runs this program there, passes on what it writes and the signals that come here, and gives its exit code.
-    pub(super) async fn command(&self, arguments: &[OsString], variables: &[String], signals: &mut Signals) -> Result<u8, DockerError> {
-        let words = ["/bin/sh", "-c", COMMAND, "sh", "redis-conformance"].map(String::from);
+    pub(super) async fn command(
+        &self,
+        arguments: &[OsString],
+        variables: &[String],
+        conversation: Option<Conversation>,
+        signals: &mut Signals,
+    ) -> Result<u8, DockerError> {
+        let script = if conversation.is_some() { COMMAND.to_owned() } else { format!("{COMMAND} <{}", files::INPUT) };
+        let words = ["/bin/sh", "-c", &script, "sh", "redis-conformance"].map(String::from);
         let arguments = arguments.iter().map(|argument| argument.to_string_lossy().into_owned());
         let (id, attached) =
             attach(&self.docker, self.container.id(), words.into_iter().chain(arguments).collect(), self.environment(variables)).await?;
-        let StartExecResults::Attached { mut output, input: _input } = attached else {
-            return Err(DockerError::Lost("it does not say what it does".into()));
-        };
-        let number = output.next().await.and_then(Result::ok).map(|line| line.to_string().trim().to_owned()).unwrap_or_default();
+        let Attached { stdin, stdout } = streams(attached)?;
+        let mut stdout = BufReader::new(stdout);
+        let mut pid = String::new();
+        stdout.read_line(&mut pid).await.map_err(|error| DockerError::Lost(error.to_string()))?;
+        let mut followed = pin!(self.follow(Attached { stdin, stdout: Box::pin(stdout) }, conversation));
         loop {
             tokio::select! {
-                written = output.next() => match written {
-                    Some(Ok(written)) => pass_on(&written).map_err(DockerError::Here)?,
-                    Some(Err(error)) => return Err(DockerError::Lost(error.to_string())),
-                    None => break,
-                },
+                ended = &mut followed => break ended?,
                 name = signals.next() => {
-                    let kill = ["/bin/sh", "-c", r#"kill -s "$0" "$1""#, name, &number].map(String::from).to_vec();
+                    let kill = ["/bin/sh", "-c", r#"kill -s "$0" "$1""#, name, pid.trim()].map(String::from).to_vec();
                     attach(&self.docker, self.container.id(), kill, Vec::new()).await?;
                 }
             }
         }
         self.code(&id).await
+    }
+
+    /// Returns at the end of the command's output.
+    async fn follow(&self, command: Attached, conversation: Option<Conversation>) -> Result<(), DockerError> {
+        if let Some(converse) = conversation {
+            let words = ["redis-conformance", "__agent"].map(String::from).to_vec();
+            let agent = streams(attach(&self.docker, self.container.id(), words, Vec::new()).await?.1)?;
+            return converse(command, agent).await.map_err(|error| DockerError::Here(io::Error::other(format!("{error:#}"))));
+        }
+        let mut output = ReaderStream::new(command.stdout);
+        while let Some(bytes) = output.try_next().await.map_err(|error| DockerError::Lost(error.to_string()))? {
+            pass_on(&bytes, &mut io::stdout()).map_err(DockerError::Here)?;
+        }
+        Ok(())
     }
 
     /// What of this process's environment the command needs: settings of ours, and how to reach registries.
@@ -242,17 +257,19 @@ async fn attach(
     Ok((id, attached))
 }
 
+/// The standard input and output of a command. Its standard error goes to ours.
+fn streams(started: StartExecResults) -> Result<Attached, DockerError> {
+    let StartExecResults::Attached { output, input } = started else { return Err(DockerError::Lost("it prints nothing".into())) };
+    let stdout = output.map(|written| match written.map_err(io::Error::other)? {
+        LogOutput::StdErr { message } => pass_on(&message, &mut io::stderr()).map(|()| Default::default()),
+        other => Ok(other.into_bytes()),
+    });
+    Ok(Attached { stdin: input, stdout: Box::pin(StreamReader::new(stdout)) })
+}
+
 /// Writes what the command wrote; a reader who has gone away is no error.
-fn pass_on(written: &LogOutput) -> io::Result<()> {
-    let done = match written {
-        LogOutput::StdErr { message } => io::stderr().write_all(message),
-        LogOutput::StdOut { message } | LogOutput::Console { message } => {
-            let mut out = io::stdout().lock();
-            out.write_all(message).and_then(|()| out.flush())
-        }
-        LogOutput::StdIn { .. } => Ok(()),
-    };
-    match done {
+fn pass_on(bytes: &[u8], to: &mut dyn Write) -> io::Result<()> {
+    match to.write_all(bytes).and_then(|()| to.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(()),
     }

@@ -3,17 +3,17 @@
 mod container;
 mod error;
 mod files;
+mod node_image;
 mod sweep;
 
 use crate::targets::image::{INSIDE, NODE_IMAGE};
 use container::Container;
+pub(crate) use container::Conversation;
 pub use error::DockerError;
+pub(crate) use node_image::NodeImage;
 use std::{env, ffi::OsString, path::PathBuf, process::ExitCode};
 pub use sweep::sweep;
-use testcontainers::{
-    bollard::{Docker, errors::Error, query_parameters::RemoveImageOptionsBuilder},
-    core::client::docker_client_instance,
-};
+use testcontainers::{bollard::Docker, core::client::docker_client_instance};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The label of our containers.
@@ -47,19 +47,7 @@ pub fn container() -> Option<String> {
 /// # Errors
 /// [`DockerError`] with the remedy.
 pub fn run(container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
-    run_in(&image(), container_command)
-}
-
-/// The same in an image that is built for this run. A test program changes without getting a new version.
-pub(crate) fn run_in_new_image(container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
-    let image = format!("{NODE_IMAGE}:cargo-test");
-    runtime()?.block_on(async {
-        match connect().await?.remove_image(&image, Some(RemoveImageOptionsBuilder::new().force(true).build()), None).await {
-            Ok(_) | Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(()),
-            Err(error) => Err(DockerError::of("to remove the image of the last test run", error)),
-        }
-    })?;
-    run_in(&image, container_command)
+    run_in(NodeImage::OfVersion, container_command, None)
 }
 
 /// Fails if Docker does not answer.
@@ -67,12 +55,19 @@ pub(crate) fn check() -> Result<(), DockerError> {
     runtime()?.block_on(connect()).map(drop)
 }
 
-fn run_in(image: &str, container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
+/// As [`run`]. A conversation takes over the standard input and output of the command.
+pub(crate) fn run_in(
+    image: NodeImage,
+    container_command: &ContainerCommand,
+    conversation: Option<Conversation>,
+) -> Result<Option<ExitCode>, DockerError> {
     runtime()?.block_on(async {
         let mut signals = Signals::listen()?;
         let prepared = async {
             let docker = connect().await?;
-            let container = Container::start(docker, image).await?;
+            let lock = image.provide(&docker).await?;
+            let container = Container::start(docker, &image.name()).await?;
+            drop(lock);
             let images = container.images(&container_command.images).await?;
             container.bring(files::pack(&container_command.reads, &container_command.input, images)?).await?;
             Ok::<_, DockerError>(container)
@@ -81,7 +76,7 @@ fn run_in(image: &str, container_command: &ContainerCommand) -> Result<Option<Ex
             container = prepared => container?,
             _ = signals.next() => return Ok(None),
         };
-        let ended = container.command(&container_command.arguments, &container_command.variables, &mut signals).await;
+        let ended = container.command(&container_command.arguments, &container_command.variables, conversation, &mut signals).await;
         let mut fetched = Ok(());
         if ended.is_ok() {
             for path in &container_command.writes {

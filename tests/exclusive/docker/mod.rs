@@ -5,6 +5,7 @@
 #[path = "../../support/built.rs"]
 mod built;
 mod compose;
+mod fixture;
 mod images;
 #[path = "../../support/mcp.rs"]
 mod mcp;

@@ -8,7 +8,7 @@ use crate::{
         expand,
     },
     scenario::{
-        protocol::Refusal,
+        protocol::{ParsedStep, Refusal},
         steps::{BoundStep, Failure, Step, World, inspect, nearest, recommendations, stage::assumed, with_fix},
     },
     verdicts::{Qualifier, finding::Finding},
@@ -32,33 +32,64 @@ pub(crate) fn parse_steps(text: &str) -> Result<Vec<gherkin::Step>, String> {
     }
 }
 
-pub(super) async fn run_steps(world: &mut World, text: &str) -> Step {
-    world.evidence().redactor().learn_from_output(text.as_bytes());
+/// A step of the team's own Cucumber, followed by the later ones.
+pub(super) fn restore_steps(world: &World, step: ParsedStep, later: Vec<Option<ParsedStep>>) -> Step<Vec<gherkin::Step>> {
+    let mut steps = Vec::new();
+    for parsed in [Some(step)].into_iter().chain(later) {
+        let mut step = match parsed {
+            Some(parsed) => restore_step(world, parsed)?,
+            // The copy of the running step in Rust stands for the team's code.
+            None => world.stage.case.scenario.steps[world.step + 1].clone(),
+        };
+        step.position.line = steps.len() + 1;
+        steps.push(step);
+    }
+    Ok(steps)
+}
+
+fn restore_step(world: &World, ParsedStep { line, doc_string, table }: ParsedStep) -> Step<gherkin::Step> {
+    for text in [&line].into_iter().chain(&doc_string) {
+        world.evidence().redactor().learn_from_output(text.as_bytes());
+    }
+    for row in table.iter().flatten() {
+        world.evidence().redactor().learn_from_output(format!("| {} |", row.join(" | ")).as_bytes());
+    }
+    let step = parse_steps(&line).map_err(Failure::broken)?.remove(0);
+    let table = table.map(|rows| gherkin::Table { rows, span: step.span, position: step.position });
+    Ok(gherkin::Step { docstring: doc_string, table, ..step })
+}
+
+/// Runs the `due` steps. The `later` ones are in the scenario meanwhile, so that a step can prepare for them.
+pub(super) async fn run_steps(world: &mut World, due: &[gherkin::Step], later: &[gherkin::Step]) -> Step {
     let own =
         definitions::of(&world.stage.case.subject.system.documents, Root::CURRENT).map_err(|error| Failure::broken(error.to_string()))?;
-    let steps = expand(&parse_steps(text).map_err(Failure::broken)?, &Arc::new("your code".into()), &own);
+    let steps = expand(due.iter().chain(later), &Arc::new("your code".into()), &own);
     let steps = steps.map_err(|error| Failure::broken(error.to_string()))?;
     let bind = |step: &gherkin::Step| bind_step(world, step, &own).map_err(|why| Failure::broken(why).within(&written(step)));
-    let bound: Vec<_> = steps.iter().map(bind).collect::<Step<_>>()?;
+    let is_due = |step: &&gherkin::Step| due.iter().any(|written| written.position == step.position);
+    let bound: Vec<_> = steps.iter().take_while(is_due).map(bind).collect::<Step<_>>()?;
 
     let (mut case, first) = (world.stage.case.clone(), world.step + 1);
     Arc::make_mut(&mut case.scenario).steps.insert(first, steps.clone());
     if case.manner() != world.stage.case.manner() {
+        let text = due.iter().chain(later).map(written).collect::<Vec<_>>().join("\n");
         let remedy = "tag the scenario @disruptive; a fixture can do it only on the target local";
         return Err(Failure::broken(format!("{text:?} disturbs everything on the cluster; {remedy}")));
     }
     world.stage.case = case;
+    let mut result = Ok(());
     for ((step, role), bound) in steps.with_roles().zip(&bound) {
         (world.step, world.inserted) = (world.step + 1, world.inserted + 1);
         if let Err(failure) = run_step(world, step, bound).await {
             if role == gherkin::StepType::When {
                 world.grounds.failed_action = Some(world.step);
             }
-            Arc::make_mut(&mut world.stage.case.scenario).steps.remove(world.step + 1..first + steps.len());
-            return Err(failure.within(&written(step)));
+            result = Err(failure.within(&written(step)));
+            break;
         }
     }
-    Ok(())
+    Arc::make_mut(&mut world.stage.case.scenario).steps.remove(world.step + 1..first + steps.len());
+    result
 }
 
 fn bind_step(world: &World, step: &gherkin::Step, own: &[Definition]) -> Result<BoundStep, String> {

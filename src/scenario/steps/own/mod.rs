@@ -104,11 +104,12 @@ async fn serve(world: &mut World, worker: &mut Worker, own: &RustStep, mut done:
 async fn reply_to(world: &mut World, ask: Ask) -> Step<Reply> {
     Ok(match ask {
         Ask::Steps(text) => {
-            world.grounds.has_asked = true;
-            let result = inner::run_steps(world, &text).await;
-            let result = result.and(ports::point_ports(world).await);
-            world.stage.limit_hit().await.map_or(result, Err)?;
-            Reply::Done(inner::new_notes(world))
+            world.evidence().redactor().learn_from_output(text.as_bytes());
+            reply_to_steps(world, &parse_steps(&text).map_err(Failure::broken)?, &[]).await?
+        }
+        Ask::StepBefore { step, later } => {
+            let steps = inner::restore_steps(world, step, later)?;
+            reply_to_steps(world, &steps[..1], &steps[1..]).await?
         }
         Ask::Earlier => {
             let unmet = world.grounds.unmet.first().map(|premise| Failure::skipped(premise.reason()));
@@ -122,6 +123,14 @@ async fn reply_to(world: &mut World, ask: Ask) -> Step<Reply> {
         Ask::Service(name) => Reply::Address(ports::port_of_service(world, &name).await?),
         Ask::Master => Reply::Url(Hidden(ports::port_of_master(world).await?.url())),
     })
+}
+
+async fn reply_to_steps(world: &mut World, steps: &[gherkin::Step], later: &[gherkin::Step]) -> Step<Reply> {
+    world.grounds.has_asked = true;
+    let result = inner::run_steps(world, steps, later).await;
+    let result = result.and(ports::point_ports(world).await);
+    world.stage.limit_hit().await.map_or(result, Err)?;
+    Ok(Reply::Done(inner::new_notes(world)))
 }
 
 fn refusal(world: &World, failure: Failure) -> Refusal {

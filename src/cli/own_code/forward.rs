@@ -1,0 +1,111 @@
+//! Stands between a fixture and its run in a container. Each port that the run opens there gets one on this machine's loopback.
+//!
+//! The connections go through the streams of one `docker exec`. So Docker publishes no port, and may be on another machine.
+
+use super::serve::read_input;
+use crate::{
+    scenario::protocol::{Hidden, Message, Reply},
+    survival::traffic::{Client, Endpoint},
+    targets::Attached,
+};
+use std::{
+    collections::HashMap,
+    io::{self, Write as _},
+    net::{Ipv4Addr, SocketAddr},
+};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader},
+    net::{TcpListener, TcpStream},
+    sync::{broadcast, mpsc::UnboundedReceiver},
+    task::JoinSet,
+};
+
+/// Passes the test's calls to the run and its replies back, until the run ends.
+pub(in crate::cli) async fn converse(run: Attached, agent: Attached) -> anyhow::Result<()> {
+    let ports = Ports { agent: Client::over(agent).await?, here: HashMap::new(), listeners: JoinSet::new() };
+    let calls = read_input()?;
+    tokio::spawn(async move {
+        if let Err(error) = pass_calls(calls, run.stdin).await {
+            tracing::debug!(%error, "the run has ended, and its output says why");
+        }
+    });
+    pass_replies(run.stdout, ports).await
+}
+
+async fn pass_calls(mut calls: UnboundedReceiver<String>, mut input: impl AsyncWrite + Unpin) -> io::Result<()> {
+    while let Some(line) = calls.recv().await {
+        input.write_all(format!("{line}\n").as_bytes()).await?;
+        input.flush().await?;
+    }
+    input.shutdown().await
+}
+
+async fn pass_replies(output: impl AsyncRead + Unpin, mut ports: Ports) -> anyhow::Result<()> {
+    let mut lines = BufReader::new(output).lines();
+    loop {
+        let line = tokio::select! {
+            line = lines.next_line() => line?,
+            Some(error) = ports.listeners.join_next() => anyhow::bail!("a port on loopback takes no connections: {}", error?),
+        };
+        let Some(line) = line else { return Ok(()) };
+        match line.parse() {
+            Ok(Message::Reply(Ok(reply))) => Message::Reply(Ok(ports.translate(reply).await?)).send()?,
+            _ => writeln!(io::stdout(), "{line}")?,
+        }
+    }
+}
+
+struct Ports {
+    agent: Client,
+    /// The address on this machine for each port in the container.
+    here: HashMap<u16, SocketAddr>,
+    listeners: JoinSet<io::Error>,
+}
+
+impl Ports {
+    async fn translate(&mut self, reply: Reply) -> anyhow::Result<Reply> {
+        Ok(match reply {
+            Reply::Address(there) => Reply::Address(self.forward(there.port()).await?),
+            Reply::Url(Hidden(url)) => {
+                let there = url.parse::<Endpoint>()?.port;
+                let here = self.forward(there).await?.port();
+                // The login is percent-encoded, so it has no slash.
+                Reply::Url(Hidden(url.replace(&format!(":{there}/"), &format!(":{here}/"))))
+            }
+            Reply::Done(_) | Reply::Answers(_) => reply,
+        })
+    }
+
+    async fn forward(&mut self, port: u16) -> io::Result<SocketAddr> {
+        if let Some(known) = self.here.get(&port) {
+            return Ok(*known);
+        }
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let address = listener.local_addr()?;
+        self.listeners.spawn(accept(listener, self.agent.clone(), port));
+        self.here.insert(port, address);
+        Ok(address)
+    }
+}
+
+async fn accept(listener: TcpListener, agent: Client, port: u16) -> io::Error {
+    loop {
+        match listener.accept().await {
+            Ok((socket, _)) => drop(tokio::spawn(relay(socket, agent.clone(), port))),
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+            Err(error) => return error,
+        }
+    }
+}
+
+async fn relay(socket: TcpStream, agent: Client, port: u16) {
+    if let Err(error) = socket.set_nodelay(true) {
+        tracing::debug!(%error, "replies may be delayed");
+    }
+    // The run itself closes the connections to a former master.
+    let never_deposed = broadcast::Sender::new(1);
+    let endpoint = Endpoint::new(Ipv4Addr::LOCALHOST.to_string(), port);
+    if let Err(error) = agent.relay(socket, &endpoint, never_deposed.subscribe()).await {
+        tracing::debug!(%error, "the test sees a closed connection");
+    }
+}

@@ -1,0 +1,104 @@
+//! Finds the program that serves a fixture. The test program cannot be it: pods start the program again, and libtest owns that `main`.
+//!
+//! So a team's crate has the program as an example. Cargo links it against the library that it has built for the tests.
+
+use crate::{
+    base::build,
+    scenario::protocol::{EXAMPLE, PROGRAM, Refusal},
+};
+use anyhow::{Context as _, ensure};
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    sync::OnceLock,
+};
+
+/// The one that `REDIS_CONFORMANCE` names, or else the example of the crate under test, or else the one in `PATH`.
+pub(super) fn find() -> Result<OsString, Refusal> {
+    static OF_CRATE: OnceLock<Result<Option<PathBuf>, Refusal>> = OnceLock::new();
+    if let Some(named) = env::var_os("REDIS_CONFORMANCE") {
+        return Ok(named);
+    }
+    let example = OF_CRATE.get_or_init(|| example().map_err(|error| Refusal::no_verdict(format!("{error:#}")))).clone()?;
+    Ok(example.map_or_else(|| PROGRAM.into(), PathBuf::into_os_string))
+}
+
+fn example() -> anyhow::Result<Option<PathBuf>> {
+    let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| ".".into()));
+    if !package.join(EXAMPLE).is_file() {
+        return Ok(None);
+    }
+    let test = env::current_exe().context("the path of the test program is unknown")?;
+    let Some(output) = OutputFolder::of(&test) else { return Ok(None) };
+    let program = output.path.join("examples").join(PROGRAM);
+    if is_this_build(&program) {
+        return Ok(Some(program));
+    }
+    // With a filter or `--test`, Cargo has left out the examples.
+    let failed = format!("{EXAMPLE} cannot be built for this test; run `cargo test --no-run` with the same features first");
+    let status = output.build_command().current_dir(package).status().context(failed.clone())?;
+    ensure!(status.success(), failed);
+    Ok(Some(program))
+}
+
+fn is_this_build(program: &Path) -> bool {
+    Command::new(program).arg(build::IDENTIFY).output().is_ok_and(|output| output.stdout.trim_ascii() == build::identity().as_bytes())
+}
+
+/// The folder of a profile, such as `target/debug`, and the options that make Cargo write there.
+struct OutputFolder<'a> {
+    path: &'a Path,
+    target_dir: &'a Path,
+    profile: &'a OsStr,
+    has_triple: bool,
+}
+
+impl<'a> OutputFolder<'a> {
+    fn of(test: &'a Path) -> Option<Self> {
+        let path = test.ancestors().find(|folder| folder.ends_with("deps") || folder.ends_with("build"))?.parent()?;
+        let profile = if path.ends_with("debug") { OsStr::new("test") } else { path.file_name()? };
+        let parent = path.parent()?;
+        let has_triple = parent.ends_with(build::TRIPLE);
+        Some(Self { path, target_dir: if has_triple { parent.parent()? } else { parent }, profile, has_triple })
+    }
+
+    fn build_command(&self) -> Command {
+        let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        cargo.args(["build", "--example", PROGRAM, "--profile"]).arg(self.profile).arg("--target-dir").arg(self.target_dir);
+        if self.has_triple {
+            cargo.args(["--target", build::TRIPLE]);
+        }
+        for feature in build::target_features() {
+            cargo.arg(format!("--features={PROGRAM}/{feature}"));
+        }
+        // Build scripts such as that of ring watch these, so Cargo would build everything again.
+        for (name, _) in env::vars_os().filter(|(name, _)| is_set_for_tests(name)) {
+            cargo.env_remove(name);
+        }
+        cargo.stdin(Stdio::null());
+        cargo
+    }
+}
+
+fn is_set_for_tests(variable: &OsStr) -> bool {
+    let name = variable.to_string_lossy();
+    name == "OUT_DIR" || name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case("/build/target/debug/deps/shop-1", "--profile test --target-dir /build/target")]
+    #[case("/cache/release/deps/shop-1", "--profile release --target-dir /cache")]
+    #[case("/cache/TRIPLE/ci/deps/shop-1", "--profile ci --target-dir /cache --target TRIPLE")]
+    fn the_example_is_built_beside_the_test(#[case] test: &str, #[case] expected: &str) {
+        let test = PathBuf::from(test.replace("TRIPLE", build::TRIPLE));
+        let command = OutputFolder::of(&test).unwrap().build_command();
+        let words: Vec<_> = command.get_args().map(OsStr::to_string_lossy).filter(|word| !word.starts_with("--features")).collect();
+        assert_eq!(words[3..].join(" "), expected.replace("TRIPLE", build::TRIPLE));
+    }
+}

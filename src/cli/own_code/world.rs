@@ -1,0 +1,109 @@
+//! Adds the built-in steps to a team's cucumber-rs suite.
+
+use super::deployment::{Deployment, show_notes};
+use crate::scenario::protocol::{Ask, ParsedStep};
+use cucumber_rs::{
+    World,
+    codegen::{Regex, WorldInventory},
+    gherkin::{Scenario, Step, StepType},
+    step::{Collection, Context},
+};
+use futures::future::LocalBoxFuture;
+use std::fmt::Debug;
+
+/// A `World` of cucumber-rs 0.23 that holds a [`Deployment`]. Its features can mix its own steps with the built-in ones.
+///
+/// ```no_run
+/// use cucumber::{World, gherkin::Scenario, given};
+/// use redis_conformance::{Deployment, DeploymentWorld};
+///
+/// #[derive(Debug, Default, World)]
+/// struct Shop {
+///     deployment: Option<Deployment>,
+///     scenario: Option<Scenario>,
+/// }
+///
+/// impl DeploymentWorld for Shop {
+///     fn deployment(&self) -> Option<&Deployment> {
+///         self.deployment.as_ref()
+///     }
+///
+///     fn scenario(&self) -> Option<&Scenario> {
+///         self.scenario.as_ref()
+///     }
+/// }
+///
+/// #[given("the shop is open")]
+/// async fn opens(shop: &mut Shop) -> Result<(), redis_conformance::Error> {
+///     shop.deployment = Some(Deployment::start("k8s").await?);
+///     Ok(())
+/// }
+///
+/// #[tokio::main]
+/// async fn main() {
+///     Shop::cucumber()
+///         .steps(Shop::all_steps())
+///         .before(|_, _, scenario, shop| Box::pin(async { shop.scenario = Some(scenario.clone()) }))
+///         .run_and_exit("tests/features")
+///         .await;
+/// }
+/// ```
+pub trait DeploymentWorld: World + WorldInventory + Debug {
+    /// The deployment on which the built-in steps run. Without one, they fail.
+    fn deployment(&self) -> Option<&Deployment>;
+
+    /// The running scenario, from a `before` hook. It lets a step prepare for later ones, as a request that is meant to fail must.
+    /// Without it, each step is like a separate call of [`Deployment::step`].
+    fn scenario(&self) -> Option<&Scenario> {
+        None
+    }
+
+    /// The steps for `Cucumber::steps`. Your `#[given]`, `#[when]` and `#[then]` functions go first, and the deployment gets every other
+    /// step. So an undefined step fails, and is not skipped.
+    #[must_use]
+    fn all_steps() -> Collection<Self> {
+        let any = Regex::new("^.*$").expect("the pattern is valid");
+        Collection::new().given(None, any.clone(), dispatch).when(None, any.clone(), dispatch).then(None, any, dispatch)
+    }
+}
+
+/// A step of cucumber-rs fails by a panic.
+fn dispatch<W: DeploymentWorld>(world: &mut W, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
+    Box::pin(async move {
+        let own = W::collection();
+        match own.find(&step) {
+            Ok(Some((function, _, _, context))) => function(world, context).await,
+            Ok(None) => run_built_in(world, &own, &step).await,
+            Err(ambiguous) => panic!("this step is ambiguous. {ambiguous}"),
+        }
+    })
+}
+
+async fn run_built_in<W: DeploymentWorld>(world: &W, own: &Collection<W>, step: &Step) {
+    let Some(deployment) = world.deployment() else {
+        panic!("none of your steps matches, and the World has no Deployment for a built-in step; start one in an earlier step");
+    };
+    let later = world.scenario().map(|scenario| later_steps(scenario, step, own)).unwrap_or_default();
+    if let Err(error) = deployment.ask(Ask::StepBefore { step: parsed(step), later }).await.and_then(show_notes) {
+        panic!("{error}");
+    }
+}
+
+fn later_steps<W>(scenario: &Scenario, step: &Step, own: &Collection<W>) -> Vec<Option<ParsedStep>> {
+    let all = scenario.steps.iter().map(|step| matches!(own.find(step), Ok(None)).then(|| parsed(step)));
+    match scenario.steps.iter().position(|other| other == step) {
+        Some(index) => all.skip(index + 1).collect(),
+        // The step is in a Background, whose rest is unknown.
+        None => [None].into_iter().chain(all).collect(),
+    }
+}
+
+fn parsed(step: &Step) -> ParsedStep {
+    let keyword = match step.ty {
+        StepType::Given => "Given",
+        StepType::When => "When",
+        StepType::Then => "Then",
+    };
+    let table = step.table.as_ref().map(|table| table.rows.clone());
+    ParsedStep { line: format!("{keyword} {}", step.value), doc_string: step.docstring.clone(), table }
+}
