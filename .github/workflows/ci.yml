@@ -112,6 +112,7 @@ jobs:
         lane: ${{ fromJSON(needs.lanes.outputs.names) }}
         exclude:
           - { runner: ubuntu-24.04-arm, lane: platforms }
+          - { runner: ubuntu-24.04-arm, lane: example }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
@@ -133,6 +134,12 @@ jobs:
         run: |
           conda create --quiet --yes --prefix "$RUNNER_TEMP/mamba" --override-channels --channel conda-forge micromamba
           sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
+      - if: matrix.lane == 'example'
+        run: |
+          conda create --quiet --yes --prefix "$RUNNER_TEMP/nextest" --override-channels --channel conda-forge cargo-nextest
+          sudo ln -s "$RUNNER_TEMP/nextest/bin/cargo-nextest" /usr/local/bin/
+          # The crate is built outside the folder that has an AppArmor profile.
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: ci/full "$LANE"
         env:
           LANE: ${{ matrix.lane }}

@@ -1,0 +1,2 @@
+systems:
+  shop: { features: features, manifests: k8s }
