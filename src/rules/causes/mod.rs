@@ -95,6 +95,7 @@ mod sigterm_not_delivered;
 pub(super) mod snapshot_only;
 mod split_brain_window;
 pub(super) mod split_brain_writes;
+mod stale_master_wipes_successor;
 mod too_few_replicas_to_write;
 pub(super) mod too_few_sentinels;
 mod unplanned_restart;
@@ -150,6 +151,7 @@ pub(super) const RULES: &[Rule] = &[
     operator_master_label_stale::RULE,
     operator_does_not_fail_over::RULE,
     operator_restores_empty_master::RULE,
+    stale_master_wipes_successor::RULE,
     empty_master_wipes_replicas::RULE,
     data_on_no_volume::RULE,
     data_on_temporary_volume::RULE,

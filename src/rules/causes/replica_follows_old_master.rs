@@ -1,7 +1,7 @@
 //! A replica follows the first master, which has become a replica itself.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{Rule, context::Context, explanation::Explanation, repairs::start_script},
     survival::view::ProblemKind,
 };
 
@@ -11,7 +11,7 @@ pub(super) const RULE: Rule = Rule {
         master's own replicas, so they can neither correct nor promote it.",
     fix: "At each start, follow the current master: ask the Sentinels for it.",
     confirm,
-    repair: Some(super::second_master::repair),
+    repair: Some(start_script::follow_sentinels),
     ..Rule::UNKNOWN
 };
 

@@ -1,10 +1,9 @@
 //! More than one Redis of a replicated set stays master.
 
 use crate::{
-    manifest::{Edit, Place, roles::Command},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    manifest::roles::Command,
+    rules::{Facts, Rule, context::Context, explanation::Explanation, repairs::start_script},
     survival::{Event, result::SymptomKind, view::ProblemKind},
-    verdicts::finding::Finding,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -17,7 +16,7 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, '[ $HOSTNAME = redis-0 ] || set -- --replicaof redis-0.redis 6379; exec redis-server $@']}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\ncontainer: {args: [sh, -c, 'exec redis-server --replicaof $(redis-cli -h redis -p 26379 sentinel get-master-addr-by-name m)']}",
     ]),
-    repair: Some(repair),
+    repair: Some(start_script::follow_sentinels),
     ..Rule::UNKNOWN
 };
 
@@ -63,61 +62,4 @@ pub(super) fn is_question(command: &Command) -> bool {
     let only_waits = command.has_argument("ping") || command.arguments().iter().any(|word| word.starts_with("-z"));
     let connects = (has_address || has_port) && !only_waits;
     connects || QUESTIONS.iter().any(|question| command.is_given(question))
-}
-
-pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (server, sentinel) = (&facts.redis.server, *facts.sentinels().first()?);
-    let (name, theirs, port) = (&sentinel.monitors.first()?.name, &sentinel.server, server.port);
-    let pods: Option<Vec<String>> = (0..theirs.replicas?).map(|ordinal| facts.pod_name(theirs, ordinal)).collect();
-    let hosts = pods.map(|pods| pods.join(" ")).or_else(|| Some(theirs.services.first()?.key.name.clone()))?;
-    // A promoted replica that restarts without its data must not stay master: it would wipe the others.
-    let keeps_data = facts.is_persistent() && facts.persistence().is_some_and(|(append_only, _)| append_only);
-    let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
-    let mut lines = vec![
-        "# Follow the master that the Sentinels name, if any of them is up.".to_owned(),
-        format!("for sentinel in {hosts}; do"),
-        format!(
-            "  current=$(timeout 1 redis-cli -h $sentinel -p {} sentinel get-master-addr-by-name {name} 2>/dev/null | head -n 1)",
-            theirs.port
-        ),
-        "  case $current in ''|*' '*) continue ;; esac".into(),
-    ];
-    let follow = format!("role=\"--replicaof $current {port}\"");
-    if let Some(first) = separate_master(facts) {
-        if own_role.is_empty() {
-            lines.push(
-                "  # If they name this pod, it keeps its configured role: as master without its data it would wipe the others.".into(),
-            );
-            lines.push("  # Sentinels replace a master that has become a replica.".into());
-        }
-        // Sentinels answer with an address, which is lost when the master's pod is replaced.
-        let checks = [
-            format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}'; break ;; esac"),
-            "  # Keep the configured name, unless another Redis is master and answers.".to_owned(),
-            format!("  getent hosts {first} | grep -qwF $current && break"),
-            format!("  timeout 1 redis-cli -h $current -p {port} ping >/dev/null 2>&1 && {follow}"),
-        ];
-        lines.extend(checks);
-    } else {
-        lines.extend([format!("  {follow}"), format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}' ;; esac")]);
-    }
-    lines.extend(["  break".into(), "done".into()]);
-    if !facts.redis.replicates {
-        lines.insert(1, format!("case $HOSTNAME in *-0) ;; *) role='--replicaof {} {port}' ;; esac", facts.pod_name(server, 0)?));
-    }
-    let starts = facts.script_lines(server);
-    if starts.is_empty() {
-        return Some(vec![facts.wrap(server, &lines, "$role", Clone::clone)?]);
-    }
-    let edits = |(line, place): &(String, Place)| {
-        [facts.append(server, line, place, "${role:-}"), Edit::Insert { place: place.clone(), lines: lines.clone() }]
-    };
-    Some(starts.iter().flat_map(edits).collect())
-}
-
-/// The name by which these replicas follow a master of another workload.
-fn separate_master<'a>(facts: &Facts<'a>) -> Option<&'a str> {
-    let server = &facts.redis.server;
-    let host = server.config.setting("replicaof")?.values.first()?.split(' ').next()?;
-    (!server.is_behind(host) && facts.roles.redis.iter().any(|redis| redis.server.is_behind(host))).then_some(host)
 }

@@ -200,10 +200,40 @@ fn a_repaired_replica_leaves_the_name_of_its_master_only_for_another_that_answer
     let script = after.objects[0].str_at("/spec/template/spec/containers/0/command/2").expect("a script");
     let pod = format!(
         "hostname() {{ echo 10.0.0.2; }}; getent() {{ echo 10.0.0.11 $2; }}\n\
-        timeout() {{ case $* in *get-master*) echo {named} ;; *10.0.0.9*) false ;; esac; }}\n"
+        timeout() {{ case $* in *'sentinel master'*) echo config-epoch; echo 1 ;; *get-master*) echo {named} ;; *10.0.0.9*) false ;; esac; }}\n"
     );
     let output = std::process::Command::new("sh").args(["-c", &(pod + &script.replace("exec docker-entrypoint.sh", "echo"))]).output();
     assert_eq!(String::from_utf8_lossy(&output.expect("a shell").stdout), format!("{role}\n"), "{script}");
+}
+
+/// The script runs in `redis-1`, which keeps no data. The Sentinel of `redis-0` knows no failover. Any wait ends with `redis-2` as master.
+#[rstest::rstest]
+#[case::the_latest_failover("redis-2.redis", "slave", 0, "--replicaof redis-2.redis 6379")]
+#[case::its_successor("redis-1.redis", "slave", 1000, "--replicaof redis-2.redis 6379")]
+#[case::the_successor_of_a_dead_master("gone", "slave", 1000, "--replicaof redis-2.redis 6379")]
+#[case::no_replica_is_up("gone", "s_down,slave", 1000, "--replicaof gone 6379")]
+#[case::no_replica_was_in_sync("gone", "slave", -1000, "--replicaof gone 6379")]
+fn the_start_script_follows(#[case] named: &str, #[case] flags: &str, #[case] link_down_ms: i32, #[case] role: &str) {
+    let example = "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {serviceName: redis}\n\
+        container: {args: [--replicaof, redis-0.redis, '6379', --appendonly, 'no']}";
+    let yaml = set(example).to_yaml().expect("YAML");
+    let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
+    let finding = findings(&before).into_iter().find(|finding| finding.id == "second-master").expect("a warning");
+    let after = ManifestSet::parse(&repaired(&yaml, &before, &finding), "example.yaml").expect("a set");
+    let script = after.objects[0].str_at("/spec/template/spec/containers/0/command/2").expect("a script");
+    let pod = format!(
+        "HOSTNAME=redis-1 elected={named}; hostname() {{ echo 10.0.0.2; }}; sleep() {{ elected=redis-2.redis; }}
+        timeout() {{ case $* in
+          *redis-0*'sentinel master'*) echo config-epoch; echo 0 ;;
+          *redis-0*get-master*) echo redis-0.redis ;;
+          *'sentinel master'*) echo config-epoch; echo 1 ;;
+          *get-master*) echo $elected ;;
+          *replicas*) echo flags; echo {flags}; echo master-link-down-time; echo {link_down_ms} ;;
+          *gone*) false ;;
+        esac; }}\n"
+    );
+    let output = std::process::Command::new("sh").args(["-euc", &(pod + &script.replace("exec docker-entrypoint.sh", "echo"))]).output();
+    assert_eq!(String::from_utf8_lossy(&output.expect("a shell").stdout).lines().last(), Some(role), "{script}");
 }
 
 #[rstest::rstest]
