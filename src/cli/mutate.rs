@@ -18,7 +18,7 @@ use crate::{
     report::{Style, mutation_run_json, mutation_run_text, nearby},
     scenario::{
         case::Case,
-        run::{Challenge, Experiment, Experiments, Keeping, Trial, add_other_findings},
+        run::{Challenge, Experiment, Experiments, Keeping, Targeted, Trial, add_other_findings},
         selection::near,
     },
     survival::events::Needs,
@@ -91,6 +91,7 @@ impl Mutate {
         let specific: Vec<&str> = specific.collect();
         let mut known: Vec<&str> = general.clone().filter(|_| !own.is_empty()).collect();
         known.extend(specific.iter().filter(|_| !others.is_empty()));
+        known.extend(self.mutants.iter().map(String::as_str).filter(|name| !own.is_empty() && Targeted::may_be_called(name)));
         let is_unknown = |wanted: &&String| !known.contains(&wanted.as_str()) && !specific.contains(&wanted.as_str());
         let Some(wanted) = self.mutants.iter().find(is_unknown) else { return Ok(()) };
         if general.clone().any(|name| name == wanted) {
@@ -127,6 +128,11 @@ impl Mutate {
 
         let trials = self.select_mutants(&session, &config);
         let challenges = self.select_mistakes(&session, &config);
+        if let Err(problem) = self.check_targeted_names(&challenges) {
+            session.finish();
+            session.close()?;
+            return Err(problem);
+        }
         let mut run = self.run_experiments(&session, &trials, &challenges);
         run.mutation.baseline.exemptions = self.what.selection().exemptions(&session.subjects, &config);
 
@@ -150,7 +156,7 @@ impl Mutate {
         trials
     }
 
-    /// The general mistakes, for each system of the config file.
+    /// The general mistakes and the targeted ones, for each system of the config file.
     fn select_mistakes(&self, session: &Session, config: &Config) -> Vec<Challenge> {
         let selection = self.what.selection();
         let mistakes: Vec<&Mistake> = MISTAKES.iter().filter(|mistake| self.takes(&mistake.mutant)).collect();
@@ -159,17 +165,37 @@ impl Mutate {
         for subject in session.subjects.all.iter().filter(|subject| config.systems.own.contains_key(&subject.system.name)) {
             let mut cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| selection.takes(guarantee));
             cases.retain(|case| !is_exempt(config, &subject.system.name, &case.guarantee));
-            if cases.is_empty() || mistakes.is_empty() {
+            if cases.is_empty() || mistakes.is_empty() && !self.mutants.iter().any(|name| Targeted::may_be_called(name)) {
                 continue;
             }
             let cases = session.wait_for(Case::for_each_redis(cases));
             challenges.push(match session.wait_for(subject.manifests()) {
-                Ok(set) => Challenge::new(set, cases, &mistakes, is_target_in_use),
+                Ok(set) => {
+                    // They are numbered among all cases, so that a selection changes no name.
+                    let all = session.wait_for(Case::for_each_redis(Case::of(std::slice::from_ref(subject), 1, |_, _| true)));
+                    let mut targeted = Targeted::of(&all, &set);
+                    targeted.retain(|targeted| {
+                        cases.iter().any(|case| case.guarantee == targeted.original.guarantee) && self.takes(targeted.mutant)
+                    });
+                    Challenge::new(set, cases, &mistakes, targeted, is_target_in_use)
+                }
                 // Its baseline reports why the manifests cannot be built.
-                Err(_) => Challenge::new(Arc::default(), cases, &[], is_target_in_use),
+                Err(_) => Challenge::new(Arc::default(), cases, &[], Vec::new(), is_target_in_use),
             });
         }
         challenges
+    }
+
+    /// The names of targeted mutants are known only once the manifests are read.
+    fn check_targeted_names(&self, challenges: &[Challenge]) -> Result<(), Problem> {
+        let known: Vec<&str> =
+            challenges.iter().flat_map(Challenge::mutant_names).chain(BUILT_INS.mutants().map(|mutant| mutant.name)).collect();
+        match self.mutants.iter().find(|name| Targeted::may_be_called(name) && !known.contains(&name.as_str())) {
+            Some(name) => {
+                Err(Problem::usage(format!("the selected guarantees have no mutant {name}; a run without --mutant lists theirs")))
+            }
+            None => Ok(()),
+        }
     }
 
     fn run_experiments(&self, session: &Session, trials: &[Trial], challenges: &[Challenge]) -> MutationRun {

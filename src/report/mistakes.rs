@@ -42,9 +42,10 @@ fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> Strin
     let (proof, room) = (guarantee.proof(), style.width.unwrap_or(usize::MAX));
     let ((sign, paint), summary) = match proof {
         Proof::TurnsRed => (GOOD, None),
-        Proof::NeverRed if scope == Scope::Mistakes => (NOT_COUNTED, Some("no selected mistake turns it red")),
+        Proof::NeverRed | Proof::NotTried if scope == Scope::Mistakes => (NOT_COUNTED, Some("no selected mistake turns it red")),
         Proof::NeverRed if scope == Scope::Selected => (BAD, Some("no selected mistake turns it red")),
         Proof::NeverRed => (BAD, Some("nothing turns it red")),
+        Proof::NotTried => (NOT_TESTED, Some("not tried: no mistake changes what it checks")),
         Proof::NotTested => (NOT_TESTED, Some("not tested under any mistake")),
         Proof::Broken => (NO_VERDICT, None),
     };

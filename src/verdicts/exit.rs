@@ -309,12 +309,12 @@ impl Mutation {
     /// The exit code: the baseline's own where that is not conformant, 5 where a mutant survived or was stillborn, 4 where one got no verdict.
     #[must_use]
     pub fn exit(&self) -> Ending {
+        if self.interrupted {
+            return Ending::new(Exit::Interrupted, format!("interrupted after {}", plural(self.mutants.len(), "mutant")));
+        }
         if !self.has_green_baseline() {
             let baseline = self.baseline.exit(false);
             return Ending::new(baseline.exit, format!("the baseline must be green first: {}", baseline.reason));
-        }
-        if self.interrupted {
-            return Ending::new(Exit::Interrupted, format!("interrupted after {}", plural(self.mutants.len(), "mutant")));
         }
         if self.mutants.is_empty() {
             return Ending::new(Exit::Undecided, "no mutant was selected, so nothing ran");

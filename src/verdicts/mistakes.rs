@@ -40,6 +40,8 @@ pub(crate) struct Attempt {
 pub(crate) enum Proof {
     TurnsRed,
     NeverRed,
+    /// No mistake changes what it checks.
+    NotTried,
     NotTested,
     Broken,
 }
@@ -52,6 +54,9 @@ pub(crate) struct Challenged {
     pub(crate) id: String,
     pub(crate) promise: String,
     pub(crate) mistakes: Vec<Attempt>,
+    /// A mistake has changed what it checks, or it checks nothing. Only then is it a fault that it holds under all.
+    #[serde(skip)]
+    pub(crate) is_touched: bool,
 }
 
 impl Challenged {
@@ -62,7 +67,7 @@ impl Challenged {
         } else if any(|reaction| matches!(reaction, Reaction::Broken { .. })) {
             Proof::Broken
         } else if any(|reaction| *reaction == Reaction::Holds) {
-            Proof::NeverRed
+            if self.is_touched { Proof::NeverRed } else { Proof::NotTried }
         } else {
             Proof::NotTested
         }
@@ -173,6 +178,7 @@ impl Mistakes {
     fn exit(&self) -> Ending {
         let broken = [self.guarantees_with(Proof::Broken), self.mistakes_with(|fate| matches!(fate, MistakeFate::Broken { .. }))].concat();
         let (never_red, untested) = (self.guarantees_with(Proof::NeverRed), self.guarantees_with(Proof::NotTested));
+        let untried = self.guarantees_with(Proof::NotTried);
         let survivors = self.mistakes_with(|fate| *fate == MistakeFate::Survived);
         let undecided = self.mistakes_with(|fate| matches!(fate, MistakeFate::Undecided { .. }));
         let killed = self.results.iter().filter(|result| matches!(result.fate, MistakeFate::Killed { .. })).count();
@@ -180,7 +186,7 @@ impl Mistakes {
             Exit::Unusable
         } else if !never_red.is_empty() || !survivors.is_empty() {
             Exit::Survived
-        } else if !untested.is_empty() || killed == 0 {
+        } else if !untested.is_empty() || !untried.is_empty() || killed == 0 {
             Exit::Undecided
         } else {
             Exit::Conformant
@@ -202,6 +208,7 @@ impl Mistakes {
             named("the test itself failed for", &broken, ""),
             named(if self.scope == Scope::Selected { "no selected mistake turns" } else { "nothing turns" }, &never_red, " red"),
             named(if self.scope == Scope::Selected { "no selected guarantee notices" } else { "no guarantee notices" }, &survivors, ""),
+            named("not tried:", &untried, ""),
             named("not tested:", &[untested, undecided].concat(), ""),
         ];
         Ending { exit, reason: parts.into_iter().flatten().collect::<Vec<_>>().join("; ") }
@@ -221,7 +228,7 @@ impl Mistakes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::Fate;
+    use crate::verdicts::{Fate, Outcome, ScenarioResult};
     use rstest::rstest;
 
     fn red() -> Reaction {
@@ -240,6 +247,7 @@ mod tests {
             id: format!("A-{number}"),
             promise: String::new(),
             mistakes: vec![Attempt { mutant: "a", reaction }],
+            is_touched: true,
         });
         let results =
             fates.into_iter().zip(["a", "b"]).map(|(fate, mutant)| MistakeResult { system: "shop".into(), mutant, change: "", fate });
@@ -267,6 +275,15 @@ mod tests {
     ) {
         let ending = MutationRun { mistakes: mistakes(reactions, fates, scope), ..MutationRun::default() }.exit();
         assert!(ending.exit.code() == code && ending.reason.contains(reason), "{ending:?}");
+    }
+
+    #[test]
+    fn an_interrupted_run_does_not_blame_its_baseline() {
+        let mut mutation = Mutation { interrupted: true, ..Mutation::default() };
+        mutation.baseline.interrupted = true;
+        mutation.baseline.scenarios.push(ScenarioResult::sample("A-1", Outcome::Passed));
+        let ending = MutationRun::from(&mutation).exit();
+        assert!(ending.exit == Exit::Interrupted && !ending.reason.contains("baseline"), "{ending:?}");
     }
 
     #[test]

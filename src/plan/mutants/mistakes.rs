@@ -3,7 +3,7 @@
 use super::{
     Change, Killer, Mutant,
     change::{NO_PERSISTENCE, SINGLE, Settings, configure, data_on_empty_dir, set_variable},
-    quorum::raise_quorum,
+    sentinels::raise_quorum,
 };
 use crate::{
     base::redact::names::{Kind, holds},
@@ -25,12 +25,14 @@ pub(crate) struct Mistake {
     pub(crate) harmless: fn(&Redis) -> Option<&'static str>,
     /// It lets other workloads or machines reach Redis.
     pub(crate) exposes_redis: bool,
+    /// Redis comes back from a fault without its data.
+    pub(crate) loses_data: bool,
 }
 
 impl Mistake {
     const fn new(name: &'static str, what: &'static str, absent: &'static str, change: fn(&mut ManifestSet) -> bool) -> Self {
         let mutant = Mutant { name, guarantee: "", what, change: Change::Objects(change), killer: Killer { step: "", message: "" } };
-        Self { mutant, absent, settings: |_, _| &[], harmless: |_| None, exposes_redis: false }
+        Self { mutant, absent, settings: |_, _| &[], harmless: |_| None, exposes_redis: false, loses_data: false }
     }
 
     /// The set with this mistake; `None` if it does not apply.
@@ -42,7 +44,7 @@ impl Mistake {
 }
 
 impl Mutant {
-    /// Whether it is one of [`MISTAKES`].
+    /// Whether it is made in a team's system, and so names no guarantee.
     pub(crate) fn is_general(&self) -> bool {
         self.guarantee.is_empty()
     }
@@ -52,10 +54,12 @@ impl Mutant {
 pub(crate) const MISTAKES: &[Mistake] = &[
     Mistake {
         harmless: |redis| (!may_persist(redis)).then_some("Redis writes no files"),
+        loses_data: true,
         ..Mistake::new("claim-gone", "the data is on a volume that goes with the pod", "no volume keeps the data of Redis", remove_claims)
     },
     Mistake {
         settings: without_persistence,
+        loses_data: true,
         ..Mistake::new("persistence-off", "no snapshots and no append-only file", "persistence is off already", |set| {
             configure_each(set, without_persistence)
         })

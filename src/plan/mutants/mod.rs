@@ -5,7 +5,7 @@
 pub(crate) mod change;
 pub(crate) mod generic;
 pub(crate) mod mistakes;
-mod quorum;
+pub(crate) mod sentinels;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +31,9 @@ pub struct Mutant {
 pub enum Change {
     /// The rendered objects; `false` where there was nothing to change.
     Objects(fn(&mut ManifestSet) -> bool),
+    /// The same, for a change that is worked out from a team's own check.
+    #[doc(hidden)]
+    Computed(&'static (dyn Fn(&mut ManifestSet) -> bool + Sync)),
     /// Instead of the set or variant that a step asks for, this one is taken; `.` is the set itself.
     Instead(&'static str),
     /// In a file that the document names, this text is replaced.
@@ -54,7 +57,7 @@ pub enum Change {
 impl fmt::Debug for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Objects(_) => f.write_str("objects"),
+            Self::Objects(_) | Self::Computed(_) => f.write_str("objects"),
             Self::Instead(variant) => write!(f, "instead {variant}"),
             Self::File { name, .. } => write!(f, "file {name}"),
             Self::Runbook { block, .. } => write!(f, "runbook {block}"),

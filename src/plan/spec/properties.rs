@@ -67,6 +67,12 @@ pub(crate) enum Property {
     LimitsLoss,
     /// It checks the workload that its first argument names, which must be watched before the fault.
     ChecksListener,
+    /// It reads back the acknowledged writes.
+    ChecksWrites,
+    /// It waits until clients can write again.
+    ChecksRecovery,
+    /// It fails if this check of a setting or a field does, which `mutate` brings about. `{}` is its first argument.
+    Implies(&'static str),
 }
 
 /// States the properties of a step function of this module: `declare!(redis_is_rolled_out: InjectsFault);`.
@@ -145,6 +151,14 @@ impl Property {
             }
         }
         named
+    }
+
+    /// The check that the step [`Self::Implies`].
+    pub(crate) fn implied_by(step: &Step) -> Option<String> {
+        WORDINGS.keys().find_map(|&property| match property {
+            Self::Implies(check) if property.is_of(step) => Some(check.replace("{}", property.first_argument(step).unwrap_or_default())),
+            _ => None,
+        })
     }
 
     /// All arguments of a step that has this property.

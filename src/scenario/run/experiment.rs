@@ -102,7 +102,7 @@ fn position(cases: &[Case], case: &Case) -> Option<usize> {
     cases.iter().position(|other| is_same(other, case))
 }
 
-fn is_same(one: &Case, other: &Case) -> bool {
+pub(super) fn is_same(one: &Case, other: &Case) -> bool {
     one.subject.system.name == other.subject.system.name
         && one.scenario.place == other.scenario.place
         && one.scenario.name == other.scenario.name

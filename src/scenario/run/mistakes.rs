@@ -3,8 +3,9 @@
 use super::{
     NOTHING_TO_CHANGE,
     blocking::{ended_in_precondition, is_base, last_step},
-    experiment::{Experiment, Seen},
+    experiment::{Experiment, Seen, is_same},
     side_checks::Depth,
+    targeted::{self, Targeted},
 };
 use crate::{
     manifest::{ManifestSet, Roles},
@@ -16,12 +17,15 @@ use crate::{
     survival::run::peers,
     verdicts::{
         Outcome, ScenarioResult,
-        mistakes::{Attempt, Challenged, MistakeFate, MistakeResult, MutationRun, Reaction},
+        mistakes::{Attempt, Challenged, MistakeFate, MistakeResult, MutationRun, Reaction, Scope},
         step_and_message,
     },
 };
 use cucumber::gherkin::{Step, StepType};
 use std::{collections::BTreeMap, sync::Arc};
+
+const EXPOSES: &str = "it would expose Redis on an existing cluster; use another target";
+const MAY_EXPOSE: &str = "a changed setting may expose Redis on an existing cluster; use another target";
 
 /// The scenarios of one system, and the mistakes that they should notice.
 pub(crate) struct Challenge {
@@ -30,6 +34,8 @@ pub(crate) struct Challenge {
     /// The selected cases; at least one.
     cases: Vec<Case>,
     candidates: Vec<Candidate>,
+    targeted: Vec<Targeted>,
+    is_target_in_use: bool,
     /// They start each Redis with and without each mistake. A fatal start is thus awaited once, and not by every scenario.
     starts: Vec<Case>,
 }
@@ -87,19 +93,31 @@ impl Experiment for Challenge {
         let system = &self.subject().system.name;
         run.mistakes.systems.push(system.clone());
         // After an interruption, what else might have noticed was not tried.
-        if !seen.has_green_baseline || run.mutation.interrupted || self.candidates.is_empty() {
+        if !seen.has_green_baseline || run.mutation.interrupted || self.mutant_names().next().is_none() {
             return;
         }
-        let guarantees = self.guarantees(seen);
+        let mut guarantees = self.guarantees(seen);
         let is_whole = self.passing(seen).count() == self.cases.len();
         for candidate in &self.candidates {
-            let fate = match fate(candidate.mistake, self.early_fate(candidate, seen), &guarantees, &self.roles) {
+            let mutant = &candidate.mistake.mutant;
+            let harmless: Option<Vec<&str>> = self.roles.redis.iter().map(candidate.mistake.harmless).collect();
+            let why_harmless = harmless.and_then(|reasons| reasons.first().copied());
+            let fate = match fate(mutant.name, self.early_fate(candidate, seen), &guarantees, why_harmless) {
                 MistakeFate::Survived if !is_whole => {
                     MistakeFate::Undecided { reason: "no scenario that this target can run notices it".into() }
                 }
                 fate => fate,
             };
-            let mutant = &candidate.mistake.mutant;
+            for guarantee in &mut guarantees {
+                guarantee.is_touched |= run.mistakes.scope == Scope::Selected || self.touches(candidate.mistake, &fate, guarantee);
+            }
+            run.mistakes.results.push(MistakeResult { system: system.clone(), mutant: mutant.name, change: mutant.what, fate });
+        }
+        for targeted in &self.targeted {
+            let mutant = targeted.mutant;
+            let refusal = self.refuses(targeted).then(|| MistakeFate::Undecided { reason: MAY_EXPOSE.into() });
+            // The check refuses the new value, so a scenario that passes has not seen it.
+            let fate = fate(mutant.name, refusal, &guarantees, Some("the scenario does not see the new value"));
             run.mistakes.results.push(MistakeResult { system: system.clone(), mutant: mutant.name, change: mutant.what, fate });
         }
         run.mistakes.guarantees.extend(guarantees);
@@ -108,8 +126,15 @@ impl Experiment for Challenge {
 
 impl Challenge {
     /// If others use the target, no mistake may open Redis to them.
-    pub(crate) fn new(set: Arc<ManifestSet>, cases: Vec<Case>, mistakes: &[&'static Mistake], is_target_in_use: bool) -> Self {
-        let mut challenge = Self { roles: Roles::of(&set), set, cases, candidates: Vec::new(), starts: Vec::new() };
+    pub(crate) fn new(
+        set: Arc<ManifestSet>,
+        cases: Vec<Case>,
+        mistakes: &[&'static Mistake],
+        targeted: Vec<Targeted>,
+        is_target_in_use: bool,
+    ) -> Self {
+        let mut challenge =
+            Self { roles: Roles::of(&set), set, cases, candidates: Vec::new(), targeted, is_target_in_use, starts: Vec::new() };
         let mut unchanged = BTreeMap::new();
         for &mistake in mistakes {
             let changed = make(mistake, &challenge.set, is_target_in_use);
@@ -121,6 +146,32 @@ impl Challenge {
 
     pub(crate) fn subject(&self) -> &Subject {
         &self.cases[0].subject
+    }
+
+    pub(crate) fn mutant_names(&self) -> impl Iterator<Item = &'static str> {
+        let general = self.candidates.iter().map(|candidate| candidate.mistake.mutant.name);
+        general.chain(self.targeted.iter().map(|targeted| targeted.mutant.name))
+    }
+
+    fn refuses(&self, targeted: &Targeted) -> bool {
+        self.is_target_in_use && targeted.is_deployed
+    }
+
+    fn cases_of(&self, feature: &str, id: &str) -> Vec<&Case> {
+        self.cases.iter().filter(|case| case.feature == feature && case.guarantee == id).collect()
+    }
+
+    /// Whether the guarantee held under a mistake that it should notice. A check of recovery may leave the data to another guarantee.
+    fn touches(&self, mistake: &Mistake, fate: &MistakeFate, guarantee: &Challenged) -> bool {
+        let has_held =
+            guarantee.mistakes.iter().any(|attempt| attempt.mutant == mistake.mutant.name && attempt.reaction == Reaction::Holds);
+        let mut cases = self.cases_of(&guarantee.feature, &guarantee.id).into_iter();
+        match fate {
+            _ if !mistake.loses_data || !has_held => false,
+            MistakeFate::Survived => cases.any(|case| targeted::checks_data(case) || targeted::checks_recovery(case)),
+            MistakeFate::Killed { .. } => cases.any(targeted::checks_data),
+            _ => false,
+        }
     }
 
     /// `unchanged` has the starts without a mistake, by their Redis and settings. Mistakes share them.
@@ -187,6 +238,11 @@ impl Challenge {
                 }));
             }
         }
+        for targeted in self.targeted.iter().filter(|targeted| !self.refuses(targeted)) {
+            if self.passing(seen).any(|case| is_same(case, &targeted.original)) {
+                pairs.push(Pair { mistake: targeted.mutant.name, original: &targeted.original, changed: targeted.changed.clone() });
+            }
+        }
         pairs
     }
 
@@ -202,6 +258,7 @@ impl Challenge {
                     id: case.guarantee.clone(),
                     promise: case.promise.clone(),
                     mistakes: self.attempts(case, &pairs, seen),
+                    is_touched: self.cases_of(&case.feature, &case.guarantee).into_iter().all(targeted::checks_nothing),
                 });
             }
         }
@@ -213,9 +270,9 @@ impl Challenge {
         let is_its_own = |other: &&Case| other.feature == case.feature && other.guarantee == case.guarantee;
         let is_whole = self.passing(seen).filter(is_its_own).count() == self.cases.iter().filter(is_its_own).count();
         let mut attempts = Vec::new();
-        for mutant in self.candidates.iter().map(|candidate| candidate.mistake.mutant.name) {
+        for mutant in self.mutant_names() {
             let own = pairs.iter().zip(&seen.second_round).filter(|(pair, _)| pair.mistake == mutant && is_its_own(&pair.original));
-            let reaction = match own.map(|(pair, result)| reaction(pair.original, result)).min() {
+            let reaction = match own.map(|(pair, result)| reaction(&pair.changed, &pair.original.scenario.name, result)).min() {
                 None => continue,
                 Some(Reaction::Holds) if !is_whole => Reaction::NotTested { reason: "this target cannot run all of its scenarios".into() },
                 Some(reaction) => reaction,
@@ -242,7 +299,7 @@ impl Challenge {
 fn make(mistake: &Mistake, set: &ManifestSet, is_target_in_use: bool) -> Result<ManifestSet, MistakeFate> {
     let changed = mistake.made_in(set).ok_or_else(|| MistakeFate::NotApplicable { reason: mistake.absent.into() })?;
     if mistake.exposes_redis && is_target_in_use {
-        return Err(MistakeFate::Undecided { reason: "it would expose Redis on an existing cluster; use another target".into() });
+        return Err(MistakeFate::Undecided { reason: EXPOSES.into() });
     }
     Ok(changed)
 }
@@ -272,7 +329,7 @@ fn one_of_each_group(roles: &Roles) -> Vec<usize> {
 
 impl Start {
     fn of(case: &Case, result: &ScenarioResult) -> Self {
-        match reaction(case, result) {
+        match reaction(case, &case.scenario.name, result) {
             Reaction::Holds => Self::WithTheSettings,
             Reaction::Violated { .. } => Self::WithOtherSettings,
             Reaction::Blocked { reason } => Self::Fails(reason),
@@ -300,29 +357,29 @@ fn fate_of_start(comparisons: &[Comparison], seen: &[Start]) -> Option<MistakeFa
     Some(MistakeFate::NoEffect { reason: (*reasons?.first()?).to_owned() })
 }
 
-fn reaction(case: &Case, result: &ScenarioResult) -> Reaction {
+/// `scenario` is the name that the feature has for the case.
+fn reaction(case: &Case, scenario: &str, result: &ScenarioResult) -> Reaction {
     let (step, message) = step_and_message(&result.outcome);
     let reason = result.cause.as_ref().map_or(message, |cause| &cause.text).lines().next().unwrap_or_default().to_owned();
     let is_precondition = ended_in_precondition(case, result) || last_step(case, result).is_some_and(is_base);
     match &result.outcome {
         Outcome::Passed => Reaction::Holds,
         Outcome::Failed { .. } if is_precondition || result.is_blocked() => Reaction::Blocked { reason },
-        Outcome::Failed { .. } => Reaction::Violated { scenario: case.scenario.name.clone(), step: step.into(), message: message.into() },
+        Outcome::Failed { .. } => Reaction::Violated { scenario: scenario.into(), step: step.into(), message: message.into() },
         Outcome::Broken { .. } if message != NOTHING_TO_CHANGE => Reaction::Broken { reason },
         Outcome::Broken { .. } | Outcome::Skipped { .. } | Outcome::Unsupported { .. } => Reaction::NotTested { reason },
     }
 }
 
-fn fate(mistake: &Mistake, early_fate: Option<MistakeFate>, guarantees: &[Challenged], roles: &Roles) -> MistakeFate {
+fn fate(mutant: &str, early_fate: Option<MistakeFate>, guarantees: &[Challenged], why_harmless: Option<&str>) -> MistakeFate {
     let mut reactions: Vec<(&Reaction, &str)> = Vec::new();
     for guarantee in guarantees {
-        let own = guarantee.mistakes.iter().filter(|attempt| attempt.mutant == mistake.mutant.name);
+        let own = guarantee.mistakes.iter().filter(|attempt| attempt.mutant == mutant);
         reactions.extend(own.map(|attempt| (&attempt.reaction, guarantee.id.as_str())));
     }
     let ids = |wanted: fn(&Reaction) -> bool| -> Vec<String> {
         reactions.iter().filter(|(reaction, _)| wanted(reaction)).map(|(_, id)| (*id).to_owned()).collect()
     };
-    let harmless: Option<Vec<&str>> = roles.redis.iter().map(mistake.harmless).collect();
     match (reactions.iter().min(), early_fate) {
         (Some((Reaction::Violated { .. }, _)), _) => {
             MistakeFate::Killed { guarantees: ids(|reaction| matches!(reaction, Reaction::Violated { .. })) }
@@ -333,9 +390,9 @@ fn fate(mistake: &Mistake, early_fate: Option<MistakeFate>, guarantees: &[Challe
             let blocked = ids(|reaction| matches!(reaction, Reaction::Blocked { .. })).join(", ");
             MistakeFate::Stillborn { reason: format!("it only blocks {blocked} ({reason})") }
         }
-        (Some((Reaction::Holds, _)), _) => match harmless.as_deref() {
-            Some([reason, ..]) => MistakeFate::NoEffect { reason: (*reason).to_owned() },
-            _ => MistakeFate::Survived,
+        (Some((Reaction::Holds, _)), _) => match why_harmless {
+            Some(reason) => MistakeFate::NoEffect { reason: reason.to_owned() },
+            None => MistakeFate::Survived,
         },
         (Some((Reaction::NotTested { reason }, id)), _) => MistakeFate::Undecided { reason: format!("{id}: {reason}") },
         (None, _) => MistakeFate::Undecided { reason: "no scenario can run".into() },
@@ -400,10 +457,11 @@ mod tests {
             result.last_step = Some(step - 1);
             result
         };
-        let challenge = Challenge::new(Arc::new(set), cases.to_vec(), &mistakes, is_target_in_use);
+        let challenge = Challenge::new(Arc::new(set), cases.to_vec(), &mistakes, Vec::new(), is_target_in_use);
         let executor = Scripted(result);
         let mut experiments = Experiments::new([&challenge as &dyn Experiment], &executor);
         let mut run = MutationRun::default();
+        run.mistakes.scope = Scope::Selected;
         run.mutation.baseline.scenarios = experiments.run_baseline(true);
         experiments.run_changes(&mut run);
         (run.mistakes.guarantees.iter().map(Challenged::proof).collect(), run.mistakes.results.remove(0).fate, ran.take())

@@ -18,6 +18,7 @@ mod other_findings;
 mod refusals;
 mod side_checks;
 mod steps;
+mod targeted;
 mod tick;
 mod trial;
 
@@ -49,6 +50,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+pub(crate) use targeted::Targeted;
 use tokio::sync::{mpsc::UnboundedSender, watch};
 use tokio_util::sync::CancellationToken;
 pub use trial::{NOTHING_TO_CHANGE, Trial};

@@ -1,6 +1,7 @@
 //! Released steps that mean nearly the same as a general one, which each comment names. Exact ones are in `src/plan/spec/aliases.feature`.
 
 use crate::{
+    plan::spec::declare,
     scenario::steps::{Premise, Step, World, data, faults},
     survival::run::Data,
 };
@@ -20,6 +21,7 @@ async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
     faults::is_ready_within(world, Duration::from_secs(seconds), "the document").await
 }
 
+declare!(every_write_is_still_there: ChecksWrites);
 /// Same as `no acknowledged writes are lost`.
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> Step {

@@ -320,6 +320,7 @@ async fn clients_keep_writing(world: &mut World, data: words::Data) -> Step {
     keep_writing(world, data.0).await
 }
 
+declare!(writes_are_lost: ChecksWrites);
 /// Waits for recovery and reads back every write that Redis acknowledged. A changed value counts as lost. `all` documents a known loss.
 #[then(expr = "{amount} acknowledged writes are lost")]
 async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {

@@ -39,7 +39,16 @@ fn a_guarantee_that_cannot_fail_and_the_unnoticed_mistakes_are_named() {
     assert_eq!(pairs(&report["guarantees"], "id", "proof"), ["SHOP-1 turns-red", "SHOP-2 turns-red", "SHOP-3 never-red"]);
     let mut fates = pairs(&report["mistakes"], "mutant", "fate");
     fates.retain(|fate| !fate.ends_with("not-applicable"));
-    assert_eq!(fates, ["claim-gone survived", "persistence-off killed", "other-eviction-policy killed", "open-port survived"]);
+    assert_eq!(
+        fates,
+        [
+            "claim-gone survived",
+            "persistence-off killed",
+            "other-eviction-policy killed",
+            "open-port survived",
+            "setting-maxmemory-policy killed"
+        ]
+    );
 }
 
 #[rstest]
@@ -48,6 +57,8 @@ fn a_guarantee_that_cannot_fail_and_the_unnoticed_mistakes_are_named() {
 #[case("--mutant persistence-off --guarantee SHOP-2", 5, "no selected mistake turns SHOP-2 red")]
 #[case("--mutant wrong-quorum --baseline skip", 4, "does not apply")]
 #[case("--mutant open-prt", 2, "did you mean open-port?")]
+#[case("--mutant setting-maxmemory-policy", 0, "turns SHOP-2 red")]
+#[case("--mutant setting-hz", 2, "no mutant setting-hz")]
 fn a_narrowed_run_judges_what_it_names(#[case] flags: &str, #[case] exit: i32, #[case] words: &str) {
     shop().run(&format!("mutate shop {flags}")).is(exit, &[words]);
 }
@@ -83,6 +94,31 @@ fn a_warning_is_not_red_and_a_deleted_object_is() {
     let shop = shop();
     shop.write(&[("features/baskets.feature", feature)]);
     shop.run("mutate shop").is(5, &["nothing turns SHOP-4 red", "turns SHOP-5 red"]);
+}
+
+#[test]
+fn a_checked_setting_or_field_is_changed_and_an_untouched_guarantee_is_not_tried() {
+    let feature = r#"Feature: Sound rules
+  Background:
+    Given Redis runs
+  @OWN-1
+  Rule: Dead clients are noticed
+    Scenario: the setting
+      Then the setting "tcp-keepalive" of each Redis is at most 5 minutes
+  @OWN-2
+  Rule: Redis has no privileges
+    Scenario: the field
+      Then the field "/securityContext/privileged" of the Redis container is absent
+  @OWN-3
+  Rule: Redis logs its start
+    Scenario: the log
+      Then the log of Redis contains "Ready to accept"
+"#;
+    let shop = shop();
+    shop.write(&[("features/baskets.feature", feature)]);
+    let answer = shop.run("mutate shop --guarantee OWN-1 --guarantee OWN-2 --guarantee OWN-3 --format json");
+    answer.is(4, &["not tried: OWN-3", "setting-tcp-keepalive", "field-privileged"]);
+    assert_eq!(pairs(&answer.json()["guarantees"], "id", "proof"), ["OWN-1 turns-red", "OWN-2 turns-red", "OWN-3 not-tried"]);
 }
 
 #[test]

@@ -115,6 +115,7 @@ fn scaler_of<'set>(set: &'set ManifestSet, workload: &ObjectKey) -> Option<&'set
     })
 }
 
+declare!(its_image_is: Implies("the field '/image' of the Redis container is '{}'"));
 /// Compares the image of the Redis container in the manifests, such as `redis:7-alpine`. A digest is ignored.
 #[then(expr = "its image is {string}")]
 async fn its_image_is(world: &mut World, image: String) -> Step {
@@ -131,6 +132,7 @@ async fn its_image_is(world: &mut World, image: String) -> Step {
     Err(failure.corrected_by((!redis.of_compose).then_some(correction)))
 }
 
+declare!(the_probe_runs: Implies("the field '/{}Probe' of the Redis container is present"));
 /// The word is `liveness`, `readiness` or `startup`. The numbers are initial delay, period and timeout in seconds.
 /// Fix: Let `{1}Probe` run `{2}` with `initialDelaySeconds: {3}`, `periodSeconds: {4}` and `timeoutSeconds: {5}`.
 #[then(expr = "the {word} probe runs {string} with a delay of {int}, a period of {int} and a timeout of {int} seconds")]
@@ -190,6 +192,7 @@ fn decides(words: &[&str], command: &str) -> bool {
     is_alone && is_sent_away && judges
 }
 
+declare!(redis_must_not_run_as_root: Implies("the Redis container has 'false' at '/securityContext/allowPrivilegeEscalation'"));
 /// The manifests must set `runAsNonRoot: true` and `allowPrivilegeEscalation: false` for Redis.
 #[then("Redis must not run as root and must not escalate its privileges")]
 async fn redis_must_not_run_as_root(world: &mut World) -> Step {

@@ -117,6 +117,7 @@ async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step
     runs_with_settings(world, step).await
 }
 
+declare!(its_container_may_have: Implies("the setting 'maxmemory' of each master is present"));
 /// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as high.
 #[then(expr = "its container may have {int} percent of maxmemory")]
 async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
@@ -134,6 +135,7 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
     }
 }
 
+declare!(maxmemory_is_below_the_limit: Implies("the setting 'maxmemory' of each master is present"));
 /// If the container has a memory limit, `maxmemory` must be set and below it. Otherwise Redis is killed before it evicts keys.
 /// Unsafe fix without `maxmemory`: Set `maxmemory` to at most two thirds of the memory limit.
 /// Fix otherwise: Raise the memory limit to at least 1.5 times `maxmemory`.

@@ -7,6 +7,7 @@ mod boundary;
 mod check;
 mod compare;
 mod correction;
+pub(crate) mod counterexample;
 mod field;
 pub(crate) mod form;
 mod judge;
@@ -25,6 +26,7 @@ mod spelling;
 mod stand_in;
 mod truth;
 mod typed;
+mod wrong_values;
 
 use self::redis::{RedisRequest, forget_last_write};
 use crate::{

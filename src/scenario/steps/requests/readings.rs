@@ -78,7 +78,7 @@ fn object(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
     names::only("object", name, &set.objects.iter().collect::<Vec<_>>()).map(of_object)
 }
 
-fn of_object(object: &Object) -> Answer {
+pub(super) fn of_object(object: &Object) -> Answer {
     let origin =
         Origin { title: object.key().to_string(), place: Some(object.place.clone()), kind: Kind::Object(Arc::new(object.clone())) };
     origin.typed(written(object))

@@ -156,7 +156,11 @@ impl Stage {
 
     fn mutate(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
         let Some(mutant) = self.case.mutant else { return Ok(set) };
-        let Change::Objects(change) = mutant.change else { return Ok(set) };
+        let change: &dyn Fn(&mut ManifestSet) -> bool = match &mutant.change {
+            Change::Objects(change) => change,
+            Change::Computed(change) => change,
+            Change::Instead(_) | Change::File { .. } | Change::Runbook { .. } => return Ok(set),
+        };
         let mut changed = set.as_ref().clone();
         if change(&mut changed) {
             self.mutated = true;

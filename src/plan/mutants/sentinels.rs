@@ -1,30 +1,56 @@
-//! Changes the quorum of Sentinels wherever it is written: in a config file, a script, a list of arguments or a variable.
+//! Changes a setting of Sentinels. The quorum is changed wherever it is written: in a config file, a script, a list of arguments or a variable.
 
 use super::change::set_variable;
-use crate::manifest::{Family, ManifestSet, Roles, Workload, roles::Sentinel};
+use crate::manifest::{
+    Family, ManifestSet, Roles, Workload,
+    roles::{Runs, Sentinel},
+};
 use serde_json::Value;
 use std::ops::Range;
 
 const MONITOR: &str = "sentinel monitor ";
+/// The settings that a Sentinel has for each master, besides the quorum.
+const OF_A_MASTER: [&str; 3] = ["down-after-milliseconds", "failover-timeout", "parallel-syncs"];
+
+/// Gives every Sentinel this setting; `false` if there is none to take it.
+pub(crate) fn configure_sentinels(set: &mut ManifestSet, name: &str, value: &str) -> bool {
+    if name == "quorum" {
+        return set_quorum(set, value);
+    }
+    let mut is_changed = false;
+    for sentinel in Roles::of(set).sentinels {
+        let options: Vec<&str> = if OF_A_MASTER.contains(&name) {
+            sentinel.monitors.iter().flat_map(|monitor| ["--sentinel", name, monitor.name.as_str(), value]).collect()
+        } else {
+            vec!["--sentinel", name, value]
+        };
+        is_changed |= !options.is_empty() && set.add_options(&sentinel.server.id, Runs::Sentinel, &options).is_some();
+    }
+    is_changed
+}
 
 /// Sets a quorum that the Sentinels cannot reach; `false` if no Sentinel reads it afterwards.
 pub(super) fn raise_quorum(set: &mut ManifestSet) -> bool {
     let sentinels = Roles::of(set).sentinels;
     // A DaemonSet has one for each node.
     let pods: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(100)).sum();
-    let quorum = (pods + 1).to_string();
+    set_quorum(set, &(pods + 1).to_string())
+}
+
+fn set_quorum(set: &mut ManifestSet, quorum: &str) -> bool {
+    let sentinels = Roles::of(set).sentinels;
     let containers = |set: &ManifestSet| -> Vec<Option<Value>> {
         sentinels.iter().map(|sentinel| set.get(&sentinel.server.id.workload)?.at(&sentinel.server.id.pointer).cloned()).collect()
     };
     let unchanged = containers(set);
     for id in sentinels.iter().map(|sentinel| &sentinel.server.id).filter(|id| id.image.family() == Some(Family::Bitnami)) {
         if let Some(product) = id.image.base().strip_suffix("-sentinel") {
-            set_variable(set, id, &format!("{}_SENTINEL_QUORUM", product.to_uppercase()), &quorum);
+            set_variable(set, id, &format!("{}_SENTINEL_QUORUM", product.to_uppercase()), quorum);
         }
     }
     for object in &mut set.objects {
         if ["ConfigMap", "Secret"].contains(&object.kind()) || Workload::of(object).is_some() {
-            replace_in(&mut object.json, &quorum);
+            replace_in(&mut object.json, quorum);
         }
     }
     let quorums = |sentinels: &[Sentinel]| -> Vec<Option<u32>> {
