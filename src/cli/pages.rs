@@ -1,4 +1,4 @@
-//! Tests that keep `docs/commands.md` and `docs/steps.md` as the program's own definitions have them.
+//! Tests that keep `docs/reference/commands.md` and `docs/reference/steps.md` as the program's own definitions have them.
 
 #[path = "../../tests/support/mod.rs"]
 mod support;
@@ -27,7 +27,7 @@ fn the_page_of_commands_is_current() {
     for command in listed(&program) {
         page.push_str(&section("##", command.clone()));
     }
-    support::same_as_file("docs/commands.md", &(page + &exit_codes()));
+    support::same_as_file("docs/reference/commands.md", &(page + &exit_codes()));
 }
 
 fn exit_codes() -> String {
@@ -145,5 +145,5 @@ As a victim, `Redis` is the master, or each master of independent pods. A Compos
 | `stopped` | The pod stays away until the fault is healed. |
 | `isolated` | The pod is cut off from the other Redis and Sentinel pods until the fault is healed; `Redis is isolated` from clients too. |
 ");
-    support::same_as_file("docs/steps.md", &page);
+    support::same_as_file("docs/reference/steps.md", &page);
 }

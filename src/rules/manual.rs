@@ -1,4 +1,4 @@
-//! What `explain` and `docs/rules.md` say about each rule.
+//! What `explain` and `docs/reference/rules.md` say about each rule.
 
 use crate::rules::Rule;
 

@@ -1,4 +1,4 @@
-//! Tests the rules that no recorded incident covers, and keeps `docs/rules.md` current.
+//! Tests the rules that no recorded incident covers, and keeps `docs/reference/rules.md` current.
 
 use super::*;
 use crate::{
@@ -26,7 +26,7 @@ fn the_page_of_rules_is_current() {
         `required-event-failed` and `required-event-not-tried`.\n"
         .to_owned();
     page.extend(ids.into_iter().filter_map(explain).map(|section| format!("\n{section}")));
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/rules.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/rules.md");
     if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {
         std::fs::write(path, &page).unwrap();
     }

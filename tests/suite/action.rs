@@ -174,7 +174,7 @@ fn the_component_takes_the_image_of_this_version() {
 
 /// The job under a heading of the manual, which `init` prints too.
 fn documented_job(heading: &str) -> serde_json::Value {
-    let (_, section) = include_str!("../../docs/ci.md").split_once(heading).expect("the heading");
+    let (_, section) = include_str!("../../docs/changes/ci.md").split_once(heading).expect("the heading");
     let block = section.split("```").nth(1).and_then(|block| block.strip_prefix("yaml")).expect("a job");
     redis_conformance::manifest::embedded(block).expect("YAML")
 }

@@ -2,7 +2,7 @@
 //!
 //! A fenced block is an example if a word with `=` follows its language. ```` ```yaml file=k8s/redis.yaml ```` is written to disk.
 //! ```` ```console exit=1 ```` runs the lines that begin with `$ ` and expects that exit code and the other lines, in their order. In
-//! them `…` stands for any text, and a time for any other time. ```` ```console from=docs/getting-started.md ```` repeats lines of that page.
+//! them `…` stands for any text, and a time for any other time. ```` ```console from=docs/start/first-run.md ```` repeats lines of that page.
 
 use std::{
     collections::BTreeSet,
@@ -177,11 +177,11 @@ fn sources(folder: &Path) -> String {
 #[test]
 fn every_message_in_troubleshooting_is_one_of_the_program_s() {
     let said = sources(&Path::new(ROOT).join("src"));
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/troubleshooting.md")).expect("the page");
+    let page = fs::read_to_string(Path::new(ROOT).join("docs/targets/troubleshooting.md")).expect("the page");
     let messages: Vec<Block> = blocks(&page).into_iter().filter(|block| block.info == "text").collect();
     let strange = |block: &Block| block.text.split('…').map(str::trim).find(|part| !said.contains(part)).map(ToOwned::to_owned);
     let strange: Vec<_> = messages.iter().filter_map(|block| Some((block.line, strange(block)?))).collect();
-    assert!(strange.is_empty(), "docs/troubleshooting.md quotes, by line, what the program does not say: {strange:#?}");
+    assert!(strange.is_empty(), "docs/targets/troubleshooting.md quotes, by line, what the program does not say: {strange:#?}");
     assert!(messages.len() > 10, "only {} messages were found", messages.len());
 }
 
@@ -193,7 +193,7 @@ fn keys(value: &serde_json::Value, all: &mut BTreeSet<String>) {
 
 #[test]
 fn the_page_on_reports_has_every_field_of_the_json_report() {
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/reports.md")).expect("the page");
+    let page = fs::read_to_string(Path::new(ROOT).join("docs/reference/reports.md")).expect("the page");
     let mut all = BTreeSet::new();
     for report in ["faults", "not-proven", "violated"] {
         let text = fs::read_to_string(Path::new(ROOT).join(format!("tests/snapshots/{report}.json"))).expect("a snapshot");
@@ -208,5 +208,5 @@ fn the_page_on_reports_has_every_field_of_the_json_report() {
     // The keys of `results` are events, which another page lists.
     all.remove("container-killed");
     let missing: Vec<_> = all.iter().filter(|key| !page.contains(&format!("`{key}`"))).collect();
-    assert!(missing.is_empty(), "docs/reports.md does not explain {missing:?}");
+    assert!(missing.is_empty(), "docs/reference/reports.md does not explain {missing:?}");
 }

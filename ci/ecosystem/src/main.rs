@@ -113,8 +113,8 @@ mod tests {
         assert_eq!(rows.iter().filter(|row| matches!(row.entry, Entry::Exit(_))).map(|row| &row.repository).collect::<Vec<_>>(), listed);
         let totals = Totals::of(&rows);
         assert_eq!(totals.missed_goals(), [""; 0]);
-        let page = fs::read_to_string(data.join("../../docs/accuracy.md"))?;
-        assert!(page.contains(&totals.to_string()), "docs/accuracy.md must show these totals:\n{totals}");
+        let page = fs::read_to_string(data.join("../../docs/reference/accuracy.md"))?;
+        assert!(page.contains(&totals.to_string()), "docs/reference/accuracy.md must show these totals:\n{totals}");
         Ok(())
     }
 }

@@ -46,7 +46,7 @@ use usual::Topology;
 
 const LEFT_OUT: &str = "    # A secret is left out of `set`. Pass it by --set, or name a file of values.\n";
 /// The page of the manual that has the CI jobs.
-const MANUAL: &str = include_str!("../../../docs/ci.md");
+const MANUAL: &str = include_str!("../../../docs/changes/ci.md");
 
 /// Write a config file and a first feature for the Redis below the current folder, and print a CI job.
 #[derive(Debug, Args)]

@@ -103,7 +103,7 @@ async fn a_check_holds_only_where_its_english_is_true(#[values(7, 8)] version: u
 
 /// A pattern for each form of `{comparison}` on the page of steps, which is made from the code.
 fn comparisons() -> Vec<regex::Regex> {
-    let row = include_str!("../../../docs/steps.md").lines().find(|line| line.starts_with("| `{comparison}`")).expect("a row");
+    let row = include_str!("../../../docs/reference/steps.md").lines().find(|line| line.starts_with("| `{comparison}`")).expect("a row");
     let forms = row.split('`').skip(3).step_by(2);
     let patterns = forms.map(|form| form.replace("{value}", "[-0-9\"].*").replace("{string}", "\".*\"").replace("{int}", "[0-9]+"));
     patterns.map(|pattern| regex::Regex::new(&format!(" {pattern}$")).expect("a pattern")).collect()

@@ -113,8 +113,8 @@ mod tests {
         }
         let totals = replay.totals();
         assert_eq!(totals.missed_goals(), [""; 0]);
-        let page = fs::read_to_string(data.join("../../docs/accuracy.md"))?;
-        assert!(page.contains(&totals.to_string()), "docs/accuracy.md must show these totals:\n{totals}");
+        let page = fs::read_to_string(data.join("../../docs/reference/accuracy.md"))?;
+        assert!(page.contains(&totals.to_string()), "docs/reference/accuracy.md must show these totals:\n{totals}");
         Ok(())
     }
 
