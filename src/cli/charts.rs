@@ -1,28 +1,37 @@
 //! The flags for Helm charts.
 
+use super::headings;
 use crate::{manifest::GivenSecrets, scenario::selection::Charts};
 use clap::Args;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ChartFlags {
-    /// A value for Helm charts, as for `helm template --set`. Can be repeated.
-    #[arg(long, value_name = "KEY=VALUE")]
+    /// A value for Helm charts, as for `helm template --set`.
+    ///
+    /// Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", help_heading = headings::CHARTS)]
     set: Vec<String>,
 
-    /// Version of a chart that is named as oci://… or REPO/CHART. Default: the newest.
-    #[arg(long = "version", value_name = "VERSION")]
+    /// Version of a chart that is named as oci://… or REPO/CHART.
+    ///
+    /// Default: the newest.
+    #[arg(long = "version", value_name = "VERSION", help_heading = headings::CHARTS)]
     chart_version: Option<String>,
 
-    /// Release name for a chart that no file declares. Default: the chart's name.
-    #[arg(long, value_name = "NAME")]
+    /// Release name for a chart that no file declares.
+    ///
+    /// Default: the chart's name.
+    #[arg(long, value_name = "NAME", help_heading = headings::CHARTS)]
     release_name: Option<String>,
 
     /// Namespace for a chart that no file declares.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = headings::CHARTS)]
     release_namespace: Option<String>,
 
-    /// Of the Flux, Argo CD and helmfile releases, test only this one. Can be repeated.
-    #[arg(long = "release", value_name = "NAME")]
+    /// Test only this Flux, Argo CD or helmfile release.
+    ///
+    /// Can be repeated.
+    #[arg(long = "release", value_name = "NAME", help_heading = headings::CHARTS)]
     releases: Vec<String>,
 
     #[arg(skip)]

@@ -3,6 +3,7 @@
 use super::{
     Arguments, Problem,
     charts::ChartFlags,
+    headings,
     list::{inventory, runtime},
     output::{print, print_error},
     report_file::{ReportFile, among},
@@ -52,8 +53,10 @@ pub(super) struct Check {
     #[arg(value_name = "PATH", default_value = ".")]
     paths: Vec<PathBuf>,
 
-    /// Values for Helm charts, as for `helm template --values`. Can be repeated.
-    #[arg(long, value_name = "FILE")]
+    /// Values for Helm charts, as for `helm template --values`.
+    ///
+    /// Can be repeated.
+    #[arg(long, value_name = "FILE", help_heading = headings::CHARTS)]
     values: Vec<PathBuf>,
 
     #[command(flatten)]
@@ -63,7 +66,7 @@ pub(super) struct Check {
     #[arg(long)]
     strict: bool,
 
-    /// Show hints as warnings, such as a missing maxmemory or the lost data of a cache.
+    /// Show hints as warnings, such as a missing maxmemory.
     #[arg(long)]
     all_findings: bool,
 

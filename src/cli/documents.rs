@@ -1,6 +1,6 @@
 //! `--document`: the Markdown files in which the systems of a run make their promises.
 
-use super::{Problem, session::Session};
+use super::{Problem, headings, session::Session};
 use crate::{
     config_file::Config,
     plan::spec::{Coverage, Markdown},
@@ -13,8 +13,10 @@ use std::{
 
 #[derive(Debug, Args)]
 pub(super) struct DocumentFlags {
-    /// The Markdown file that makes the system's promises. Reports point at its sections, and the HTML report shows it. Can be repeated.
-    #[arg(long = "document", value_name = "FILE")]
+    /// The Markdown file that makes the system's promises.
+    ///
+    /// Reports point at its sections, and the HTML report shows it. Can be repeated.
+    #[arg(long = "document", value_name = "FILE", help_heading = headings::REPORTS)]
     files: Vec<PathBuf>,
 }
 

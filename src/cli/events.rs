@@ -12,11 +12,23 @@ pub(super) fn event() -> impl TypedValueParser<Value = Event> {
     PossibleValuesParser::new(names()).try_map(|name| name.parse::<Event>())
 }
 
+fn names_and_groups() -> impl Iterator<Item = PossibleValue> {
+    let groups = [("default", "The events that run without --event."), ("all", "Every event that can happen to this Redis.")];
+    names().chain(groups.map(|(name, help)| PossibleValue::new(name).help(help)))
+}
+
+/// The text of `--event` in `verify --help`. The list that clap makes would also fill five lines of `-h`.
+pub(super) fn long_help() -> String {
+    let mut lines = vec![String::from("Try only this event on the Redis of a path. Can be repeated.\n")];
+    for value in names_and_groups() {
+        lines.extend(value.get_help().map(|meaning| format!("- {}: {meaning}", value.get_name())));
+    }
+    lines.join("\n")
+}
+
 /// Takes the name of an event or of a group.
 pub(super) fn choice() -> impl TypedValueParser<Value = Choice> {
-    let groups = [("default", "The events that run without --event."), ("all", "Every event that can happen to this Redis.")];
-    let values = names().chain(groups.map(|(name, help)| PossibleValue::new(name).help(help)));
-    PossibleValuesParser::new(values).try_map(|name| match name.as_str() {
+    PossibleValuesParser::new(names_and_groups()).try_map(|name| match name.as_str() {
         "default" => Ok(Choice::Default),
         "all" => Ok(Choice::All),
         name => name.parse().map(Choice::One),

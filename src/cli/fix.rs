@@ -1,7 +1,7 @@
 //! The flags and reports of `fix`.
 
 use super::{
-    Arguments, Problem, events,
+    Arguments, Problem, events, headings,
     output::{print, print_error},
     progress::cancelled_by_signals,
     what::What,
@@ -34,6 +34,7 @@ pub(super) struct Fix {
 
     /// Try only this event, as with `verify`. Can be repeated.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice(), hide_possible_values = true)]
+    #[arg(help_heading = headings::SELECTION)]
     events: Vec<Choice>,
 
     /// Also fix the losses at this event that the manifests accept. Can be repeated.

@@ -3,7 +3,7 @@
 use super::{
     Arguments, Problem,
     applications::ApplicationFlags,
-    events, limits,
+    events, headings, limits,
     output::{print, print_error},
     progress::cancelled_by_signals,
     report_file::{ReportFile, among},
@@ -47,6 +47,7 @@ pub(super) struct Gate {
 
     /// Compare only this event, such as pod-deleted. Can be repeated.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
+    #[arg(help_heading = headings::SELECTION)]
     events: Vec<Choice>,
 
     #[command(flatten)]

@@ -1,6 +1,6 @@
 //! The limits of `verify`, from its flags and from the config file.
 
-use super::{Problem, session::Session};
+use super::{Problem, headings, session::Session};
 use crate::{
     base::time::duration,
     config_file::{Config, PathLimits},
@@ -12,16 +12,16 @@ use std::{path::Path, time::Duration};
 
 #[derive(Debug, Args)]
 pub(super) struct LimitFlags {
-    /// Exit with 1 if clients cannot write for longer than this at any event, such as 15s.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    /// Exit with 1 if clients cannot write for longer than this, such as 15s.
+    #[arg(long, value_name = "TIME", value_parser = duration, help_heading = headings::LIMITS)]
     max_outage: Option<Duration>,
 
-    /// Exit with 1 if an event loses the writes of more than this time, such as 1s.
-    #[arg(long, value_name = "TIME", value_parser = duration)]
+    /// Exit with 1 if the writes of more than this time are lost, such as 1s.
+    #[arg(long, value_name = "TIME", value_parser = duration, help_heading = headings::LIMITS)]
     max_loss: Option<Duration>,
 
     /// Ignore the `limits` of the config file.
-    #[arg(long)]
+    #[arg(long, help_heading = headings::LIMITS)]
     no_config_limits: bool,
 }
 

@@ -1,6 +1,6 @@
 //! `list`: the deployments with a Redis below a path.
 
-use super::{Arguments, Problem, charts::ChartFlags, output::print};
+use super::{Arguments, Problem, charts::ChartFlags, headings, output::print};
 use crate::{
     base::trust::Trust,
     config_file::Config,
@@ -29,8 +29,10 @@ pub(super) struct List {
     #[arg(value_name = "PATH", default_value = ".")]
     paths: Vec<PathBuf>,
 
-    /// Values for Helm charts, as for `helm template --values`. Can be repeated.
-    #[arg(long, value_name = "FILE")]
+    /// Values for Helm charts, as for `helm template --values`.
+    ///
+    /// Can be repeated.
+    #[arg(long, value_name = "FILE", help_heading = headings::CHARTS)]
     values: Vec<PathBuf>,
 
     #[command(flatten)]

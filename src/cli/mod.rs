@@ -12,6 +12,7 @@ mod documents;
 mod events;
 mod fix;
 mod gate;
+mod headings;
 mod hidden;
 mod image;
 mod images;
@@ -70,12 +71,13 @@ struct Arguments {
     #[command(subcommand)]
     command: Command,
 
-    /// Use colour: auto, always or never. With auto, a terminal gets colour unless NO_COLOR is set.
-    #[arg(long, global = true, help_heading = GLOBAL, value_enum, value_name = "WHEN", default_value_t, hide_possible_values = true)]
+    /// Use colour: auto, always or never. Auto obeys NO_COLOR.
+    #[arg(long, global = true, value_enum, value_name = "WHEN", default_value_t, hide_possible_values = true)]
+    #[arg(help_heading = headings::GLOBAL)]
     color: ColorWhen,
 
-    /// Config file. Default: `redis-conformance.yaml` in the current folder, if it exists.
-    #[arg(long, global = true, help_heading = GLOBAL, value_name = "FILE")]
+    /// Config file. Default: `redis-conformance.yaml`, if it exists.
+    #[arg(long, global = true, value_name = "FILE", help_heading = headings::GLOBAL)]
     config: Option<PathBuf>,
 }
 
@@ -105,9 +107,6 @@ enum Command {
     #[command(hide = true)]
     Man,
 }
-
-/// The heading of options that every command has.
-const GLOBAL: &str = "Global options";
 
 /// Runs the command that the arguments of this process name, and gives the exit code.
 ///

@@ -1,7 +1,7 @@
 //! `mutate`: breaks each guarantee on purpose and checks that its scenarios notice.
 
 use super::{
-    Arguments, Problem,
+    Arguments, Problem, headings,
     output::{print, print_error},
     panics,
     progress::shown,
@@ -51,7 +51,7 @@ pub(super) struct Mutate {
     pub(super) what: What,
 
     /// Try only the mutant with this name. Can be repeated.
-    #[arg(long = "mutant", value_name = "NAME")]
+    #[arg(long = "mutant", value_name = "NAME", help_heading = headings::SELECTION)]
     mutants: Vec<String>,
 
     /// Run the scenarios on the unchanged manifests first. Skip this if `verify` has just passed. Your own system always runs them.

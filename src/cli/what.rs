@@ -1,6 +1,6 @@
 //! The flags that `verify`, `gate`, `fix`, `demo` and `mutate` share: systems, manifests, guarantees, target, and where evidence goes.
 
-use super::{charts::ChartFlags, output::print_error, target::Place};
+use super::{charts::ChartFlags, headings, output::print_error, target::Place};
 use crate::{
     base::{root::Root, trust::Trust},
     config_file::Config,
@@ -23,24 +23,35 @@ pub(super) const EVIDENCE: &str = ".redis-conformance/evidence";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct What {
-    /// Manifests to test: a repository, a folder, a file, a kustomization, a Helm chart (also oci://… or REPO/CHART), a Docker Compose file or `-` for standard input. Or a system: mcp, agentsmith, aikernel or one from the config file.
+    /// A path with manifests, or the name of a system.
+    ///
+    /// A path is a repository, a folder, a file, a kustomization, a Helm chart (also oci://… or REPO/CHART), a Docker Compose file or `-`
+    /// for standard input. A system is mcp, agentsmith, aikernel or one from the config file.
     #[arg(value_name = "SYSTEM|PATH", value_parser = given::<String>)]
     names: Vec<String>,
 
-    /// Test these manifests instead of the system's own. Repeat it for several Compose files.
-    #[arg(long, value_name = "DIR", value_parser = given::<PathBuf>)]
+    /// Test these manifests instead of the system's own.
+    ///
+    /// Repeat it for several Compose files.
+    #[arg(long, value_name = "DIR", value_parser = given::<PathBuf>, help_heading = headings::MANIFESTS)]
     manifests: Vec<PathBuf>,
 
-    /// Also apply these manifests, such as Secrets that lie outside the tested folder. Can be repeated.
-    #[arg(long = "with", value_name = "FILE")]
+    /// Also apply these manifests, such as Secrets from another folder.
+    ///
+    /// Can be repeated.
+    #[arg(long = "with", value_name = "FILE", help_heading = headings::MANIFESTS)]
     with: Vec<PathBuf>,
 
-    /// Test only this guarantee, such as MCP-P5. Can be repeated.
-    #[arg(long = "guarantee", value_name = "ID", value_delimiter = ',')]
+    /// Test only this guarantee, such as MCP-P5.
+    ///
+    /// Can be repeated.
+    #[arg(long = "guarantee", value_name = "ID", value_delimiter = ',', help_heading = headings::SELECTION)]
     guarantees: Vec<String>,
 
-    /// Values for Helm charts, as for `helm template --values`. Can be repeated.
-    #[arg(long, value_name = "FILE")]
+    /// Values for Helm charts, as for `helm template --values`.
+    ///
+    /// Can be repeated.
+    #[arg(long, value_name = "FILE", help_heading = headings::CHARTS)]
     values: Vec<PathBuf>,
 
     #[command(flatten)]
@@ -49,12 +60,14 @@ pub(super) struct What {
     #[command(flatten)]
     pub(super) place: Place,
 
-    /// Maximum number of Redis and Sentinel pods at once. Default: 10 per core, at most 64; on kind and k3d 2 per core, at most 16; on an existing cluster 1 per core and 1 more, at most 8.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
+    /// Maximum number of Redis and Sentinel pods at once.
+    ///
+    /// Default: 10 per core, at most 64; on kind and k3d 2 per core, at most 16; on an existing cluster 1 per core and 1 more, at most 8.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256), help_heading = headings::RUN)]
     jobs: Option<u16>,
 
-    /// Folder for the logs and other evidence of each run.
-    #[arg(long, value_name = "DIR", default_value = EVIDENCE, overrides_with = "evidence")]
+    /// Folder for logs and evidence.
+    #[arg(long, value_name = "DIR", default_value = EVIDENCE, overrides_with = "evidence", help_heading = headings::RUN)]
     pub(super) evidence: PathBuf,
 
     #[arg(skip)]

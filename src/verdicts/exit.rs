@@ -40,7 +40,7 @@ macro_rules! documented {
 }
 
 documented! {
-    /// How the process ends, by rising code; each has a row in `docs/reference/commands.md`.
+    /// How the process ends, by rising code; each has a row in `docs/reference/exit-codes.md`.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
     #[serde(rename_all = "kebab-case")]
     Exit, code: u8 {

@@ -41,6 +41,14 @@ fn help_is_as_checked_in(#[case] arguments: &[&str], #[case] name: &str) {
     same_as_file(&format!("tests/snapshots/{name}.help"), &text(&output.stdout));
 }
 
+#[test]
+fn the_short_help_of_verify_has_one_line_for_each_option() {
+    let help = text(&run(&["verify", "-h"]).stdout);
+    let continued: Vec<&str> = help.lines().filter(|line| line.starts_with("       ")).collect();
+    assert!(continued.is_empty(), "move these words into the second paragraph of their option's comment: {continued:#?}");
+    assert!(help.contains("--guarantee"), "{help}");
+}
+
 #[rstest]
 #[case::no_command(&[], "Usage")]
 #[case::unknown_command(&["verfy"], "similar subcommand")]

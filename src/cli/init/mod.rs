@@ -11,6 +11,7 @@ mod words;
 use super::{
     Arguments, Problem,
     charts::ChartFlags,
+    headings,
     list::{inventory, runtime},
     output::print,
 };
@@ -68,8 +69,10 @@ pub(super) struct Init {
     #[arg(long = "document", value_name = "FILE")]
     documents: Vec<PathBuf>,
 
-    /// Values for Helm charts, as for `helm template --values`. Can be repeated.
-    #[arg(long, value_name = "FILE")]
+    /// Values for Helm charts, as for `helm template --values`.
+    ///
+    /// Can be repeated.
+    #[arg(long, value_name = "FILE", help_heading = headings::CHARTS)]
     values: Vec<PathBuf>,
 
     #[command(flatten)]

@@ -4,7 +4,7 @@
 mod cluster;
 mod local;
 
-use super::Problem;
+use super::{Problem, headings};
 use crate::{
     base::{
         build, host,
@@ -26,38 +26,49 @@ const TARGETS: &[(&str, &str)] = &[("local", ""), ("docker", "docker"), ("kind",
 /// Pods run on Linux; other systems have it in Docker.
 const DEFAULT: &str = if cfg!(target_os = "linux") { "local" } else { "docker" };
 
-/// The heading of these options.
-const TARGET: &str = "Target options";
-
 /// Where to run.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Place {
-    /// Where to run: local (this machine), docker (a container), kind or k3d (a cluster in Docker), or cluster (an existing cluster).
-    #[arg(long, help_heading = TARGET, value_name = "TARGET", default_value = DEFAULT, value_parser = known)]
+    /// One of local, docker, kind, k3d and cluster.
+    ///
+    /// `local` is this machine, `docker` a container, `kind` and `k3d` a cluster in Docker, and `cluster` an existing cluster.
+    #[arg(long, value_name = "TARGET", default_value = DEFAULT, value_parser = known, help_heading = headings::TARGET)]
     pub(super) target: String,
 
-    /// Context of the existing cluster in the kubeconfig file. Required with `--target cluster`.
-    #[arg(long, help_heading = TARGET, value_name = "NAME", required_if_eq("target", "cluster"))]
+    /// Context of the existing cluster in the kubeconfig file.
+    ///
+    /// Required with `--target cluster`.
+    #[arg(long, value_name = "NAME", required_if_eq("target", "cluster"), help_heading = headings::TARGET)]
     pub(super) context: Option<String>,
 
-    /// Kubeconfig file with that context. Default: the file in KUBECONFIG, or `~/.kube/config`.
-    #[arg(long, help_heading = TARGET, value_name = "FILE", requires = "context")]
+    /// Kubeconfig file with that context.
+    ///
+    /// Default: the file in KUBECONFIG, or `~/.kube/config`.
+    #[arg(long, value_name = "FILE", requires = "context", help_heading = headings::TARGET)]
     pub(super) kubeconfig: Option<PathBuf>,
 
-    /// Run inside this existing, empty namespace, one scenario at a time. Default: create new namespaces.
-    #[arg(long, help_heading = TARGET, value_name = "NAME", requires = "context")]
+    /// Run inside this existing, empty namespace.
+    ///
+    /// Scenarios then run one at a time. Default: create new namespaces.
+    #[arg(long, value_name = "NAME", requires = "context", help_heading = headings::TARGET)]
     pub(super) namespace: Option<String>,
 
-    /// Image for client pods on the existing cluster, from a registry that it can pull from. `redis-conformance image` creates it.
-    #[arg(long, help_heading = TARGET, value_name = "IMAGE")]
+    /// Image for client pods on the existing cluster.
+    ///
+    /// The cluster must be able to pull it. `redis-conformance image` creates it.
+    #[arg(long, value_name = "IMAGE", help_heading = headings::TARGET)]
     pub(super) client_image: Option<String>,
 
-    /// Name of the kind or k3d cluster. An existing cluster is used and kept; otherwise a new one is created and deleted after the run.
-    #[arg(long, help_heading = TARGET, value_name = "NAME")]
+    /// Name of the kind or k3d cluster.
+    ///
+    /// An existing cluster is used and kept; otherwise a new one is created and deleted after the run.
+    #[arg(long, value_name = "NAME", help_heading = headings::TARGET)]
     pub(super) cluster_name: Option<String>,
 
-    /// Sit out every probe delay, back-off and timeout, also where that cannot change the result.
-    #[arg(long, help_heading = TARGET)]
+    /// Skip no probe delay, back-off or timeout.
+    ///
+    /// By default, a run skips waits that cannot change the result.
+    #[arg(long, help_heading = headings::RUN)]
     pub(super) real_time: bool,
 }
 

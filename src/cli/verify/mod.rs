@@ -6,7 +6,7 @@ use super::{
     Arguments, Problem,
     applications::ApplicationFlags,
     documents::{DocumentFlags, Documents},
-    events,
+    events, headings,
     limits::{self, LimitFlags},
     output::{print, print_error},
     own_code::serve,
@@ -36,7 +36,7 @@ use std::{path::PathBuf, sync::Arc};
 
 /// Test what a Redis deployment survives, and report what is lost and why.
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(after_long_help = "\
 Examples:
   # Test every Redis below the current folder
   redis-conformance verify
@@ -59,8 +59,10 @@ pub(super) struct Verify {
     #[command(flatten)]
     pub(super) what: What,
 
-    /// Also test the upgrade from these older manifests: deploy them, write data, and apply the tested ones over them.
-    #[arg(long, value_name = "OLD")]
+    /// Also test the upgrade from these older manifests.
+    ///
+    /// The run deploys them, writes data, and applies the tested ones over them.
+    #[arg(long, value_name = "OLD", help_heading = headings::MANIFESTS)]
     from: Option<PathBuf>,
 
     #[command(flatten)]
@@ -76,63 +78,88 @@ pub(super) struct Verify {
     #[command(flatten)]
     applications: ApplicationFlags,
 
-    /// Run only scenarios with matching tags, such as "not @long" or "@long and not @disruptive".
-    #[arg(long, value_name = "EXPRESSION")]
+    /// Run only scenarios with these tags, such as "not @long".
+    ///
+    /// Combine tags with `and`, `or` and `not`.
+    #[arg(long, value_name = "EXPRESSION", help_heading = headings::SELECTION)]
     tags: Option<Tags>,
 
-    /// Run only part K of N, such as 2/3. The guarantees and events are split by their expected time, in the same way on every machine.
-    #[arg(long, value_name = "K/N")]
+    /// Run only part K of N, such as 2/3.
+    ///
+    /// The guarantees and events are split by their expected time, in the same way on every machine.
+    #[arg(long, value_name = "K/N", help_heading = headings::SELECTION)]
     pub(super) shard: Option<Shard>,
 
     /// Run each scenario this many times.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    #[arg(help_heading = headings::RUN)]
     repeat: u32,
 
-    /// Keep up to four failed scenarios running and print how to inspect them, until you press Ctrl-C.
-    #[arg(long, conflicts_with = "namespace")]
+    /// Keep failed scenarios running until you press Ctrl-C.
+    ///
+    /// The run keeps up to four, and prints how to inspect them.
+    #[arg(long, conflicts_with = "namespace", help_heading = headings::RUN)]
     keep: bool,
 
-    /// Start nothing, and list what a run would start. Name every unknown step, missing section and missing object, and exit with 2 if there is one.
-    #[arg(long, conflicts_with_all = ["request", "keep", "format"])]
+    /// Start nothing, and look for mistakes in the features.
+    ///
+    /// It lists what a run would start, names every unknown step, missing section and missing object, and exits with 2 if there is one.
+    #[arg(long, conflicts_with_all = ["request", "keep", "format"], help_heading = headings::RUN)]
     pub(super) dry_run: bool,
 
     /// Exit with 4 if anything could not be tested.
-    #[arg(long)]
+    #[arg(long, help_heading = headings::LIMITS)]
     strict: bool,
 
-    /// Show hints as warnings, such as a missing maxmemory or the lost data of a cache.
-    #[arg(long)]
+    /// Show hints as warnings, such as a missing maxmemory.
+    #[arg(long, help_heading = headings::REPORTS)]
     all_findings: bool,
 
-    /// Try only this event on the Redis of a path, such as pod-deleted. Can be repeated.
+    /// Try only this event, such as pod-deleted.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
+    #[arg(help_heading = headings::SELECTION, hide_possible_values = true, long_help = events::long_help())]
     events: Vec<Choice>,
 
-    /// Exit with 1 if a Redis loses acknowledged writes at one of these events, whatever the manifests promise.
+    /// Exit with 1 if a Redis loses acknowledged writes at this event.
+    ///
+    /// This applies whatever the manifests promise. Can be repeated.
     #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events::event(), hide_possible_values = true)]
+    #[arg(help_heading = headings::LIMITS)]
     required: Vec<Event>,
 
-    /// Data set for disk-full and restart-at-capacity, such as 500MiB. Default: 90 % of maxmemory, at most 70 % of the memory limit.
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    /// Data set for disk-full and restart-at-capacity, such as 500MiB.
+    ///
+    /// Default: 90 % of maxmemory, at most 70 % of the memory limit.
+    #[arg(long, value_name = "SIZE", value_parser = size, help_heading = headings::RUN)]
     data_size: Option<ByteSize>,
 
-    /// Memory and disk that the events which fill Redis share; a larger data set is predicted from a sample. Default: 8GiB; at most a third of what is free.
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    /// Memory and disk for all events that fill Redis.
+    ///
+    /// A larger data set is predicted from a sample. Default: 8GiB; at most a third of what is free.
+    #[arg(long, value_name = "SIZE", value_parser = size, help_heading = headings::RUN)]
     data_budget: Option<ByteSize>,
 
     #[command(flatten)]
     limits: LimitFlags,
 
-    /// Also write a report to a file, such as html=report.html. Formats: text, json, junit, html, messages, github, gitlab, sarif. Can be repeated.
+    /// Also write a report to a file, such as html=report.html.
+    ///
+    /// Formats: text, json, junit, html, messages, github, gitlab, sarif. Can be repeated.
     #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(FORMATS, "junit=report.xml"))]
+    #[arg(help_heading = headings::REPORTS)]
     reports: Vec<ReportFile<Run>>,
 
     /// Format of the report on standard output.
+    ///
+    /// The formats are those of `--report`.
     #[arg(long, value_name = "FORMAT", default_value = "text", value_parser = PossibleValuesParser::new(FORMATS.iter().map(|format| format.name)))]
+    #[arg(help_heading = headings::REPORTS, hide_possible_values = true)]
     format: String,
 
-    /// Also show every remark, the table of each deployment, and what was measured for the guarantees that hold.
-    #[arg(short, long)]
+    /// Show the whole report.
+    ///
+    /// This includes every problem and remark, the table of each deployment, and what was measured for the guarantees that hold.
+    #[arg(short, long, help_heading = headings::REPORTS)]
     verbose: bool,
 }
 

@@ -22,3 +22,5 @@ pub(crate) use output::LEFT_OUT;
 pub use run::{Ended, Runbook, RunbookError, RunbookOutput};
 pub(crate) use scope::Scope;
 pub use server::{KubectlCall, Trouble};
+#[cfg(test)]
+pub(crate) use verbs::manual::page_of_tools;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 /// Flags that every verb has. `name|n` has a short form. A flag with `=` behind it takes a value; any other stands alone, or has its value
 /// behind `=`.
-const EVERYWHERE: &str = "namespace|n= request-timeout= v|v= context= kubeconfig= cluster= server|s= user= token= as=";
+pub(super) const EVERYWHERE: &str = "namespace|n= request-timeout= v|v= context= kubeconfig= cluster= server|s= user= token= as=";
 
 /// Those of them that choose another cluster or another caller.
-const FOREIGN: &[&str] = &["context", "kubeconfig", "cluster", "server", "user", "token", "as"];
+pub(super) const FOREIGN: &[&str] = &["context", "kubeconfig", "cluster", "server", "user", "token", "as"];
 
 /// The arguments of a verb.
 #[derive(Clone, Debug, Default)]

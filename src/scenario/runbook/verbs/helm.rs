@@ -3,7 +3,7 @@
 use super::{Call, Halt, create::without_cluster};
 use std::io::Write as _;
 
-const WITHOUT_CLUSTER: [&str; 12] =
+pub(super) const WITHOUT_CLUSTER: [&str; 12] =
     ["template", "lint", "show", "dependency", "dep", "repo", "search", "pull", "package", "version", "env", "--help"];
 /// With these, `helm template` asks a cluster too.
 const ASK_A_CLUSTER: [&str; 4] = ["--validate", "--dry-run=server", "--dry-run=none", "--dry-run=false"];

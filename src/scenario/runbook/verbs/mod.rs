@@ -19,6 +19,8 @@ mod helm;
 mod jsonpath;
 mod kinds;
 mod logs;
+#[cfg(test)]
+pub(super) mod manual;
 mod patch;
 mod pods;
 mod print;

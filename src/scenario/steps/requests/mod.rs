@@ -161,7 +161,7 @@ async fn a_command_is_run_here(world: &mut World, step: &gherkin::Step, command:
 }
 
 declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
-/// Runs a new copy of it now, or a Compose service that ends. Its log is the answer, and its exit code the status.
+/// Starts a new Job from it and waits for the end. The log is the answer, and the exit code the status. A Compose service works too.
 #[given(expr = "the Job {string} is run{repetition}")]
 #[when(expr = "the Job {string} is run{repetition}")]
 #[given(expr = "the CronJob {string} is run{repetition}")]

@@ -11,6 +11,18 @@ use containers::{Container, Naming};
 use std::path::Path;
 
 const SUPPORTED: &str = "a procedure can use exec, restart, stop, start, cp, logs and `compose ps -q`";
+/// Every verb with its flags.
+pub(super) const VERBS: &[(&str, &str)] = &[
+    ("exec", "interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= index="),
+    ("logs", "tail|n= no-color no-log-prefix index="),
+    ("cp", "quiet|q index="),
+    ("stop", "timeout|t= time="),
+    ("start", ""),
+    ("restart", "timeout|t= time= no-deps"),
+    ("ps", "quiet|q all|a"),
+];
+/// The flags between `docker compose` and its verb.
+pub(super) const COMPOSE_FLAGS: &str = "file|f= project-name|p= env-file= profile= ansi= progress=";
 /// A host name follows these words of a command.
 const BEFORE_HOSTS: [&str; 3] = ["-h", "replicaof", "slaveof"];
 
@@ -25,7 +37,7 @@ pub(super) async fn run(call: &mut Call, words: &[String]) -> Result<(), Halt> {
 
 /// Runs a call of `docker compose`. It must be about the project of the scenario.
 pub(super) async fn compose(call: &mut Call, words: &[String]) -> Result<(), Halt> {
-    let args = Args::of_docker("docker compose", words, "file|f= project-name|p= env-file= profile= ansi= progress=", true)?;
+    let args = Args::of_docker("docker compose", words, COMPOSE_FLAGS, true)?;
     let objects = &call.scope.set.objects;
     if let Some(project) = objects.iter().find_map(Object::project_name) {
         if let Some(other) = args.one("project-name").filter(|name| *name != project) {
@@ -50,15 +62,16 @@ async fn dispatch(call: &mut Call, naming: Naming, program: &str, words: &[Strin
     if !call.scope.set.objects.iter().any(Object::is_of_compose) {
         return Err(Halt::refused(command, "the scenario runs no Compose project; use `kubectl`"));
     }
-    let args = |flags| Args::of_docker(&command, rest, flags, verb == "exec");
+    let flags = VERBS.iter().find(|(name, _)| *name == verb.as_str()).map_or("", |(_, flags)| *flags);
+    let args = || Args::of_docker(&command, rest, flags, verb == "exec");
     match verb.as_str() {
-        "exec" => exec(call, naming, &args("interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= index=")?).await,
-        "logs" => logs(call, naming, &args("tail|n= no-color no-log-prefix index=")?).await,
-        "cp" => copy::run(call, naming, &args("quiet|q index=")?).await,
-        "stop" => lifecycle::stop(call, naming, &args("timeout|t= time=")?).await,
-        "start" => lifecycle::start(call, naming, &args("")?).await,
-        "restart" => lifecycle::restart(call, naming, &args("timeout|t= time= no-deps")?).await,
-        "ps" if naming == Naming::Services => names(call, &args("quiet|q all|a")?).await,
+        "exec" => exec(call, naming, &args()?).await,
+        "logs" => logs(call, naming, &args()?).await,
+        "cp" => copy::run(call, naming, &args()?).await,
+        "stop" => lifecycle::stop(call, naming, &args()?).await,
+        "start" => lifecycle::start(call, naming, &args()?).await,
+        "restart" => lifecycle::restart(call, naming, &args()?).await,
+        "ps" if naming == Naming::Services => names(call, &args()?).await,
         // Scripts ask for it to choose between `docker compose` and `docker-compose`.
         "version" | "--version" => call.line(format!("{program} of redis-conformance")).await,
         _ => Err(Halt::refused(&command, SUPPORTED)),

@@ -1,0 +1,127 @@
+//! The page of commands. An option that several commands share is explained once.
+
+use super::assert_current;
+use crate::cli::{Arguments, headings::GLOBAL};
+use clap::{Arg, Command, CommandFactory as _};
+use std::{collections::BTreeMap, fmt::Write as _};
+
+#[test]
+fn the_page_of_commands_is_current() {
+    let mut program = Arguments::command();
+    program.build();
+    let shared = shared_options(&program);
+    let mut page = String::from("# Commands\n\n");
+    for command in listed(&program) {
+        let _ = writeln!(page, "- [`{0}`](#{0}): {1}", command.get_name(), text(command.get_about()));
+    }
+    page.push_str("\n`redis-conformance COMMAND --help` shows the same as this page. See also: [exit codes](exit-codes.md).\n");
+    for command in listed(&program) {
+        page.push_str(&section("##", command.clone(), &shared));
+    }
+    page.push_str("\n## Shared options\n\nThe global options work with every command.\n");
+    let mut by_heading: BTreeMap<&str, Vec<&Arg>> = BTreeMap::new();
+    for option in shared {
+        by_heading.entry(option.get_help_heading().unwrap_or("Arguments")).or_default().push(option);
+    }
+    for (heading, options) in by_heading {
+        let _ = write!(page, "\n### {heading}\n{}", table(&options));
+    }
+    assert_current("commands", "src/cli/", &page);
+}
+
+fn listed(program: &Command) -> impl Iterator<Item = &Command> {
+    program.get_subcommands().filter(|command| !command.is_hide_set())
+}
+
+fn options(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|option| !option.is_hide_set() && !matches!(option.get_id().as_str(), "help" | "version"))
+}
+
+fn is_among(option: &Arg, others: &[&Arg]) -> bool {
+    others.iter().any(|other| other.get_id() == option.get_id() && row(other) == row(option))
+}
+
+/// The options that mean the same in several commands.
+fn shared_options(program: &Command) -> Vec<&Arg> {
+    let all: Vec<&Arg> = listed(program).flat_map(options).collect();
+    let mut shared = Vec::new();
+    for (position, option) in all.iter().enumerate() {
+        if is_among(option, &all[position + 1..]) && !is_among(option, &shared) {
+            shared.push(*option);
+        }
+    }
+    shared
+}
+
+fn section(level: &str, mut command: Command, shared: &[&Arg]) -> String {
+    let usage = command.render_usage().to_string().replace("Usage: ", "");
+    let name = command.get_bin_name().unwrap_or_default().trim_start_matches("redis-conformance ");
+    let mut section = format!("\n{level} {name}\n\n{}.\n\n```text\n{usage}\n```\n", text(command.get_about()));
+    let not_global = options(&command).filter(|option| option.get_help_heading() != Some(GLOBAL));
+    let (common, own): (Vec<&Arg>, Vec<&Arg>) = not_global.partition(|option| is_among(option, shared));
+    section.push_str(&table(&own));
+    let names: Vec<String> = common.into_iter().filter_map(Arg::get_long).map(|name| format!("`--{name}`")).collect();
+    if !names.is_empty() {
+        let _ = writeln!(section, "\n[Shared options](#shared-options): {}.", names.join(", "));
+    }
+    let notes = notes_and_examples(&command);
+    let (notes, examples) = notes.split_once("Examples:\n").unwrap_or((&notes, ""));
+    if !notes.is_empty() {
+        let _ = write!(section, "\n{}\n", notes.trim_end());
+    }
+    if !examples.is_empty() {
+        let lines: Vec<&str> = examples.lines().map(|line| line.trim_start_matches("  ")).collect();
+        let _ = write!(section, "\n```sh\n{}\n```\n", lines.join("\n"));
+    }
+    section.extend(listed(&command).map(|command| self::section(&format!("{level}#"), command.clone(), shared)));
+    section
+}
+
+fn notes_and_examples(command: &Command) -> String {
+    text(command.get_after_long_help().or(command.get_after_help()))
+}
+
+fn table(options: &[&Arg]) -> String {
+    let rows: String = options.iter().copied().map(row).collect();
+    if rows.is_empty() { rows } else { format!("\n| option | meaning |\n|---|---|\n{rows}") }
+}
+
+fn row(option: &Arg) -> String {
+    let help = text(option.get_long_help().or(option.get_help()));
+    // A cell cannot hold a list.
+    let paragraphs: Vec<&str> = help.split("\n\n").filter(|paragraph| !paragraph.starts_with("- ")).collect();
+    let mut meaning = paragraphs.join(" ").trim_end_matches('.').to_owned();
+    let name = option.to_string();
+    let values: Vec<String> = option.get_possible_values().iter().map(|value| format!("`{}`", value.get_name())).collect();
+    if name.contains("<EVENT>") {
+        meaning.push_str(". See the [events](../manifests/events.md)");
+    } else if option.get_action().takes_values() && !option.is_hide_possible_values_set() && !values.is_empty() {
+        let _ = write!(meaning, ". Values: {}", values.join(", "));
+    }
+    let defaults: Vec<String> = option.get_default_values().iter().map(|value| format!("`{}`", value.to_string_lossy())).collect();
+    if option.get_action().takes_values() && !defaults.is_empty() {
+        let _ = write!(meaning, ". Default: {}", defaults.join(", "));
+    }
+    // A bar would end the cell.
+    format!("| `{}` | {}. |\n", name.replace('|', "\\|"), meaning.replace('|', "\\|"))
+}
+
+fn text(help: Option<&impl ToString>) -> String {
+    help.map(ToString::to_string).unwrap_or_default()
+}
+
+#[test]
+fn every_example_can_be_typed() {
+    let mut seen = 0;
+    for command in Arguments::command().get_subcommands() {
+        let help = notes_and_examples(command);
+        let examples = help.lines().map(str::trim).filter_map(|line| line.strip_prefix("redis-conformance "));
+        for example in examples {
+            seen += 1;
+            let words = example.split(" > ").next().unwrap_or_default().split_whitespace();
+            let parsed = Arguments::command().try_get_matches_from(std::iter::once("redis-conformance").chain(words));
+            assert!(parsed.is_ok(), "{example}: {}", parsed.err().map(|error| error.to_string()).unwrap_or_default());
+        }
+    }
+    assert!(seen > 8, "only {seen} examples were found");
+}

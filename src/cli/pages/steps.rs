@@ -1,0 +1,68 @@
+//! The pages of steps: the general ones, and all others by topic.
+
+use super::assert_current;
+use crate::cli::steps::{self, Listed};
+use std::fmt::Write as _;
+
+const SOURCE: &str = "the steps and their comments";
+
+const GENERAL: &str = "# Steps
+
+These steps work on a single Redis, replicas, Sentinels, a Cluster and a Compose file, or say why they cannot. The [recipes](../guarantees/recipes.md) show them in use. [More steps](more-steps.md) has those for runbooks, backups, TLS, network policies, claims, nodes and Sentinels, and `redis-conformance steps WORD` searches all.
+
+A word in braces is a [parameter](#parameters). `And` repeats the keyword before it. A text below a step stands between two lines with `\"\"\"`.
+";
+
+const SPECIAL: &str = "# More steps
+
+Your features can use each of these beside the [general steps](steps.md), with the same [parameters](steps.md#parameters). Many need a certain deployment, such as one with Sentinels. Those about MCP servers, job queues and applications that cache need the applications of a [built-in system](../guarantees/built-in-systems.md). An alias is another wording for other steps.
+
+";
+
+/// The parameters that have no list of forms.
+const FREE_PARAMETERS: &str = "\
+| `{value}` | a text in quotes, or a number such as `3`, `8gb`, `500m`, `2 minutes` or `7.2.4` |
+| `{duration}` | `500 ms`, `1.5 s`, `30 seconds`, `2 minutes`, `1 hour` |
+| `{string}`, `{word}` | a text in double quotes, in which `\\\"` is a quote; a word without quotes |
+| `{int}`, `{float}` | a whole number; any number |
+";
+
+#[test]
+fn the_pages_of_steps_are_current() {
+    let all = steps::built_in();
+    let (general, special): (Vec<Listed>, Vec<Listed>) = all.iter().cloned().partition(|step| step.is_general);
+    assert_current("steps", SOURCE, &format!("{GENERAL}{}{}", sections(&general), parameters(&all)));
+    assert_current("more-steps", SOURCE, &format!("{SPECIAL}{}{}", contents(&special), sections(&special)));
+}
+
+fn by_topic(steps: &[Listed]) -> impl Iterator<Item = &[Listed]> {
+    steps.chunk_by(|one, other| one.topic == other.topic)
+}
+
+fn contents(steps: &[Listed]) -> String {
+    let mut text = String::new();
+    for topic in by_topic(steps).map(|steps| steps[0].topic) {
+        let anchor = topic.to_lowercase().replace([',', ':', '`'], "").replace(' ', "-");
+        let _ = writeln!(text, "- [{topic}](#{anchor})");
+    }
+    text
+}
+
+fn sections(steps: &[Listed]) -> String {
+    let mut text = String::new();
+    for of_topic in by_topic(steps) {
+        let _ = write!(text, "\n## {}\n\n", of_topic[0].topic);
+        for step in of_topic {
+            let _ = writeln!(text, "* `{} {}`<br>{}", step.keywords.join("/"), step.expression, step.explanation);
+        }
+    }
+    text
+}
+
+fn parameters(steps: &[Listed]) -> String {
+    let mut text = String::from("\n## Parameters\n\n| parameter | write |\n|---|---|\n");
+    for kind in steps::parameters(steps) {
+        let _ = writeln!(text, "| `{{{}}}` | {} |", kind.name, steps::forms(kind, |form| format!("`{form}`")).join(", "));
+    }
+    text + FREE_PARAMETERS
+}
