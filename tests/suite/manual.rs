@@ -1,8 +1,11 @@
 //! Runs the examples of the manual, so that a page shows what its reader gets.
 //!
-//! A fenced block is an example if a word with `=` follows its language. ```` ```yaml file=k8s/redis.yaml ```` is written to disk.
+//! A fenced block is an example if a word with `=` follows its language. ```` ```yaml file=k8s/redis.yaml ```` is written to disk,
+//! and with `append=` added to the file. `$CHECKOUT` is this repository.
 //! ```` ```console exit=1 ```` runs the lines that begin with `$ ` and expects that exit code and the other lines, in their order. In
 //! them `…` stands for any text, and a time for any other time. ```` ```console from=docs/start/first-run.md ```` repeats lines of that page.
+//! A page with the line `<!-- continues docs/start/first-run.md -->` starts with the files that the examples of that page leave.
+//! `PAGES=recipes,start/` runs only the pages with one of these texts in their path.
 
 use std::{
     collections::BTreeSet,
@@ -12,6 +15,8 @@ use std::{
 };
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+/// The most words of a written page, without its fenced blocks.
+const MOST_WORDS: usize = 1200;
 
 /// A fenced block and where it begins.
 struct Block {
@@ -39,21 +44,43 @@ fn blocks(page: &str) -> Vec<Block> {
     blocks
 }
 
+fn read(path: impl AsRef<Path>) -> String {
+    let path = Path::new(ROOT).join(path);
+    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+fn pages_in(folder: &Path) -> Vec<(PathBuf, String)> {
+    let mut pages = Vec::new();
+    for entry in fs::read_dir(folder).expect("a folder") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            pages.extend(pages_in(&path));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            pages.push((path.clone(), read(&path)));
+        }
+    }
+    pages.sort();
+    pages
+}
+
+fn book() -> PathBuf {
+    Path::new(ROOT).join("docs").canonicalize().expect("docs/")
+}
+
 /// The README and every page under `docs/`.
 fn pages() -> Vec<(PathBuf, String)> {
-    let docs = fs::read_dir(Path::new(ROOT).join("docs")).expect("docs/").map(|entry| entry.expect("an entry").path());
-    let mut paths: Vec<PathBuf> = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect();
-    paths.sort();
-    paths.insert(0, Path::new(ROOT).join("README.md"));
-    paths.into_iter().map(|path| (path.clone(), fs::read_to_string(&path).expect("a page"))).collect()
+    let mut pages = vec![(Path::new(ROOT).join("README.md"), read("README.md"))];
+    pages.extend(pages_in(&book()));
+    pages
 }
 
 /// Runs the commands of a block under the built program; standard error is part of the output, as on a terminal.
 fn run(commands: &str, folder: &Path) -> (Option<i32>, String) {
     let program = Path::new(env!("CARGO_BIN_EXE_redis-conformance")).parent().expect("a folder").to_path_buf();
     let path = env::join_paths([program].into_iter().chain(env::split_paths(&env::var_os("PATH").unwrap_or_default()))).expect("a PATH");
-    let output = Command::new("bash").args(["-c", &format!("exec 2>&1\n{commands}")]).current_dir(folder).env("PATH", path).output();
-    let output = output.expect("bash is installed");
+    let mut bash = Command::new("bash");
+    bash.args(["-c", &format!("exec 2>&1\n{commands}")]).current_dir(folder).env("PATH", path).env("CHECKOUT", ROOT);
+    let output = bash.output().expect("bash is installed");
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
@@ -91,30 +118,56 @@ fn try_example(block: &Block, exit: &str, folder: &Path) -> Result<(), String> {
     }
 }
 
+/// Runs the examples of a page in a folder, and returns what differs.
+fn try_page(path: &Path, folder: &Path) -> Vec<String> {
+    let page = read(path);
+    let earlier = page.lines().find_map(|line| line.strip_prefix("<!-- continues ")?.strip_suffix(" -->"));
+    let mut wrong = earlier.map_or_else(Vec::new, |earlier| try_page(Path::new(earlier), folder));
+    for block in blocks(&page) {
+        if let Some(name) = block.word("file") {
+            let file = folder.join(name);
+            fs::create_dir_all(file.parent().expect("a folder")).and_then(|()| fs::write(&file, &block.text)).expect("written");
+        }
+        if let Some(name) = block.word("append") {
+            let file = folder.join(name);
+            fs::write(&file, format!("{}\n{}", read(&file), block.text)).expect("written");
+        }
+        if let Some(exit) = block.word("exit") {
+            wrong.extend(try_example(&block, exit, folder).err().map(|why| format!("{}:{} {why}", path.display(), block.line)));
+        }
+    }
+    wrong
+}
+
 #[test]
 #[ignore = "slow: runs every example"]
 fn every_example_of_the_manual_does_what_its_page_says() {
-    let (mut wrong, mut ran) = (Vec::new(), 0);
+    let wanted = env::var("PAGES").unwrap_or_default();
+    let mut wrong = Vec::new();
+    let mut ran = 0;
     for (path, page) in pages() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        for block in blocks(&page) {
-            if let Some(name) = block.word("file") {
-                let file = folder.path().join(name);
-                fs::create_dir_all(file.parent().expect("a folder")).and_then(|()| fs::write(&file, &block.text)).expect("written");
-            }
-            if let Some(source) = block.word("from") {
-                let source = fs::read_to_string(Path::new(ROOT).join(source)).expect("a page");
-                let strange = block.text.lines().filter(|line| !source.lines().any(|known| known == *line));
-                wrong.extend(strange.map(|line| format!("{}:{} repeats a line that is not there: {line}", path.display(), block.line)));
-            }
-            if let Some(exit) = block.word("exit") {
-                ran += 1;
-                wrong.extend(try_example(&block, exit, folder.path()).err().map(|why| format!("{}:{} {why}", path.display(), block.line)));
-            }
+        if wanted.split(',').any(|part| path.to_string_lossy().contains(part)) {
+            let folder = tempfile::tempdir().expect("a temporary folder");
+            wrong.extend(try_page(&path, folder.path()));
+            ran += blocks(&page).iter().filter_map(|block| block.word("exit")).count();
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
-    assert!(ran > 5, "only {ran} examples were found");
+    let fewest = if wanted.is_empty() { 30 } else { 1 };
+    assert!(ran >= fewest, "only {ran} examples were found");
+}
+
+#[test]
+fn every_quotation_is_in_its_source() {
+    let mut wrong = Vec::new();
+    for (path, page) in pages() {
+        for block in blocks(&page) {
+            let Some(source) = block.word("from").map(read) else { continue };
+            let strange = block.text.lines().filter(|line| !source.lines().any(|known| known == *line));
+            wrong.extend(strange.map(|line| format!("{}:{} repeats a line that is not there: {line}", path.display(), block.line)));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 /// A page without its fenced blocks.
@@ -132,12 +185,15 @@ fn headings(page: &Path, anchor: &str) -> usize {
 #[test]
 fn every_link_of_the_manual_leads_to_a_file_and_to_one_heading() {
     let mut wrong = Vec::new();
-    for (path, page) in pages() {
+    let for_contributors = ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| (Path::new(ROOT).join(name), read(name)));
+    for (path, page) in pages().into_iter().chain(for_contributors) {
         for link in prose(&page).split("](").skip(1).filter_map(|rest| rest.split(')').next()).filter(|link| !link.contains("://")) {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
             let file = if file.is_empty() { path.clone() } else { path.parent().expect("a folder").join(file) };
             if !file.exists() || (!anchor.is_empty() && headings(&file, anchor) != 1) {
                 wrong.push(format!("{}: {link}", path.display()));
+            } else if path.starts_with(book()) && !file.canonicalize().expect("a file").starts_with(book()) {
+                wrong.push(format!("{}: {link} is not in the built book", path.display()));
             }
         }
     }
@@ -145,13 +201,32 @@ fn every_link_of_the_manual_leads_to_a_file_and_to_one_heading() {
 }
 
 #[test]
-fn the_readme_lists_every_page_and_there_are_at_most_25() {
-    let mut pages = pages();
-    let (_, readme) = pages.remove(0);
-    assert!(pages.len() <= 25, "the manual has {} pages; add a section to one instead", pages.len());
-    for (path, _) in pages {
-        let link = format!("({})", path.strip_prefix(ROOT).expect("below the root").display());
-        assert!(readme.contains(&link), "README.md has no link {link}");
+fn the_index_lists_every_page() {
+    let index = read("docs/SUMMARY.md");
+    for (path, _) in pages_in(&book()) {
+        let link = format!("({})", path.strip_prefix(book()).expect("in the book").display());
+        assert!(link == "(SUMMARY.md)" || index.contains(&link), "docs/SUMMARY.md has no link {link}");
+    }
+}
+
+#[test]
+fn every_written_page_is_short() {
+    let mut long = Vec::new();
+    // A generated page begins with a comment that names its source.
+    for (path, page) in pages().into_iter().filter(|(_, page)| !page.starts_with("<!--")) {
+        let words = prose(&page).split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count();
+        if words > MOST_WORDS {
+            long.push((path, words));
+        }
+    }
+    assert!(long.is_empty(), "shorten or split the pages with more than {MOST_WORDS} words: {long:#?}");
+}
+
+/// Messages of released versions print these paths.
+#[test]
+fn the_roles_for_clusters_stay_where_they_are() {
+    for path in ["docs/cluster-role.yaml", "docs/namespace-role.yaml"] {
+        assert!(read(path).contains("rules:"), "{path}");
     }
 }
 
@@ -177,7 +252,7 @@ fn sources(folder: &Path) -> String {
 #[test]
 fn every_message_in_troubleshooting_is_one_of_the_program_s() {
     let said = sources(&Path::new(ROOT).join("src"));
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/targets/troubleshooting.md")).expect("the page");
+    let page = read("docs/targets/troubleshooting.md");
     let messages: Vec<Block> = blocks(&page).into_iter().filter(|block| block.info == "text").collect();
     let strange = |block: &Block| block.text.split('…').map(str::trim).find(|part| !said.contains(part)).map(ToOwned::to_owned);
     let strange: Vec<_> = messages.iter().filter_map(|block| Some((block.line, strange(block)?))).collect();
@@ -192,8 +267,8 @@ fn keys(value: &serde_json::Value, all: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn the_page_on_reports_has_every_field_of_the_json_report() {
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/reference/reports.md")).expect("the page");
+fn the_pages_on_json_have_every_field_of_the_json_report() {
+    let page = ["json", "json-survival", "json-guarantees"].map(|name| read(format!("docs/reference/{name}.md"))).concat();
     let mut all = BTreeSet::new();
     for report in ["faults", "not-proven", "violated"] {
         let text = fs::read_to_string(Path::new(ROOT).join(format!("tests/snapshots/{report}.json"))).expect("a snapshot");
@@ -208,5 +283,5 @@ fn the_page_on_reports_has_every_field_of_the_json_report() {
     // The keys of `results` are events, which another page lists.
     all.remove("container-killed");
     let missing: Vec<_> = all.iter().filter(|key| !page.contains(&format!("`{key}`"))).collect();
-    assert!(missing.is_empty(), "docs/reference/reports.md does not explain {missing:?}");
+    assert!(missing.is_empty(), "docs/reference/json*.md do not explain {missing:?}");
 }

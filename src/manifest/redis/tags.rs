@@ -1,6 +1,6 @@
 //! What the tag of an image tells without the image: data format, settings, bundled modules, and whether it was withdrawn.
 //!
-//! `docs/manifests/images.md` has the sources.
+//! `docs/reference/versions.md` has the sources.
 
 use crate::manifest::{Family, ImageRef};
 
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_each_data_format() {
-        let page = std::fs::read_to_string("docs/manifests/images.md").expect("the page");
+        let page = std::fs::read_to_string("docs/reference/versions.md").expect("the page");
         for rows in VERSIONS.chunk_by(|one, next| one.rdb == next.rdb) {
             let Row { product, since: (major, minor), rdb, .. } = rows[0];
             assert!(page.contains(&format!("| {product:?} from {major}.{minor} | writes RDB {rdb}")), "{product:?} {major}.{minor}");

@@ -4,7 +4,7 @@ use super::Repository;
 use rstest::rstest;
 use serde_json::Value;
 
-const PAGE: &str = include_str!("../../../docs/start/first-guarantee.md");
+const PAGE: &str = concat!(include_str!("../../../docs/start/first-guarantee.md"), include_str!("../../../docs/guarantees/mutate.md"));
 const CANNOT_FAIL: &str = "features/pods.feature";
 
 /// These files as the page has them.
