@@ -21,7 +21,7 @@ use crate::{
     manifest::{
         Index, LoadOptions, ManifestSet, ObjectKey, Roles,
         applications::{Applications, Usage},
-        compose::Development,
+        compose::{Development, in_compose_words},
         guard::real,
         inventory::{Candidate, Deployment, OnBuildError},
         normal, relative,
@@ -136,8 +136,9 @@ impl Init {
             let text = drafted.unwrap_or_else(|| feature::of_use(&start, &example.found.usage));
             if create(Path::new(feature_file), &text, &mut out)? && !documents.is_empty() {
                 let choice = if inventory.deployments.len() > 1 { " For another deployment, run `init PATH`." } else { "" };
-                let about =
-                    format!("It is about {} (manifests: {}).{choice}", example.found.workload, example.found.deployment.candidate.name());
+                let workload = example.found.workload.to_string();
+                let workload = if example.topology.is_compose { in_compose_words(&workload) } else { workload };
+                let about = format!("It is about {workload} (manifests: {}).{choice}", example.found.deployment.candidate.name());
                 let _ = write!(out, "{}", inert(&format!("{about}\n{summary}")));
             }
         } else {

@@ -465,7 +465,7 @@ fn stated_metrics_and_rules(world: &World, name: Option<&str>) -> Step<(Course, 
     let course = course.ok_or_else(|| Failure::broken("no earlier step states a metric; add: When the metric \"NAME\" is 600"))?;
     let mut rules = world.stage.rules()?;
     if let Some(name) = name.filter(|name| !rules.iter().any(|rule| rule.is_alert && rule.name == *name)) {
-        let known = listed(rules.iter().filter(|rule| rule.is_alert).map(|rule| rule.name.as_str()));
+        let known = nearest(name, rules.iter().filter(|rule| rule.is_alert).map(|rule| rule.name.as_str()).collect());
         return Err(Failure::violated_at(rules[0].place.clone(), format!("there is no alert {name}; there are: {known}"))
             .fixed_by(format!("Add the alert {name}, or correct its name.")));
     }
@@ -512,6 +512,14 @@ async fn firing<'r>(rules: &[Rule], alerts: &[Inputs<'r>], course: &Course, time
 
 fn needs(selector: &Selector) -> String {
     format!("reads `{selector}`, for which no step states a value; state the metric with these labels")
+}
+
+/// The names that are most like the wanted one, and how many others there are.
+fn nearest(wanted: &str, names: BTreeSet<&str>) -> String {
+    const MOST: usize = 8;
+    let mut names = Vec::from_iter(names);
+    names.sort_by(|one, other| strsim::sorensen_dice(other, wanted).total_cmp(&strsim::sorensen_dice(one, wanted)));
+    if names.len() <= MOST { names.join(", ") } else { format!("{} and {} more", names[..MOST].join(", "), names.len() - MOST) }
 }
 
 fn listed<'n>(names: impl Iterator<Item = &'n str>) -> String {

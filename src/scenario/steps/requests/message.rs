@@ -13,6 +13,9 @@ use crate::{
     },
 };
 
+/// The kinds of objects whose text a message may quote.
+const WITHOUT_SECRETS: [&str; 4] = ["NetworkPolicy", "PersistentVolumeClaim", "PodDisruptionBudget", "Service"];
+
 /// The failure for an answer that had to be a success. Wrong arguments are a mistake of the step.
 pub(super) fn unexpected_error(answer: &Answer, redactor: &Redactor) -> Failure {
     if answer.status == Status::Error(ErrorOrigin::Syntax) {
@@ -29,6 +32,9 @@ pub(super) fn said(check: &Check, answer: &Answer, seen: Option<&Seen>, redactor
         (Kind::Object(object) | Kind::File(Some(object)), _, Some(_)) if object.kind() == "Secret" => {
             return format!("{title} has another value");
         }
+        (Kind::Object(_), Part::Field(name), None) => {
+            return format!("{title} has nothing at {name} (the step reads the files, without the defaults of Kubernetes)");
+        }
         (Kind::Object(_) | Kind::File(Some(_)), Part::Field(name), _) => {
             return format!("{title} has {} at {name}", text.as_deref().unwrap_or("nothing"));
         }
@@ -39,8 +45,11 @@ pub(super) fn said(check: &Check, answer: &Answer, seen: Option<&Seen>, redactor
         (Kind::Number, ..) => return format!("{title} is {}", answer.text),
         (Kind::Missing(_), ..) => return format!("there is no {title}"),
         (_, Part::Whole, _) if is_of_files && check.is_about_existence() => return format!("{title} exists"),
+        (Kind::Object(object), Part::Whole, Some(text)) if WITHOUT_SECRETS.contains(&object.kind()) => {
+            return format!("{title} does not fit: it is compared as {text}");
+        }
         // A file may hold secrets that no name gives away.
-        (_, Part::Whole, _) if is_of_files => return format!("{title} does not fit"),
+        (_, Part::Whole, _) if is_of_files => return format!("{title} does not fit (its text is not shown, as it may hold secrets)"),
         (_, Part::Field(name), None) if is_of_files => return format!("{title} has no {name}"),
         (_, Part::Whole, _) | (_, Part::Field(_) | Part::Length, None) => return answer.describe(redactor),
         (_, Part::Field(_), _) if check.part == Part::Whole => return answer.describe(redactor),
