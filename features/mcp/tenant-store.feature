@@ -61,6 +61,7 @@ Feature: Where MCP servers keep their tenants
   @MCP-S5
   Rule: A registration creates the connection pool first, and only then stores the tenant
     Section "Tenant Registration". A pool may connect lazily, so a tenant with an unreachable database may be accepted.
+    Added by us: "the caller learns that the tenant was not stored".
 
     Scenario: the tenant's database is unreachable
       Given Redis runs
@@ -94,6 +95,7 @@ Feature: Where MCP servers keep their tenants
   @MCP-S7
   Rule: Without Redis the server keeps working, logs a warning, and stores tenants again when Redis is back
     Section "Graceful Degradation". A tenant that was registered without Redis may be lost at the next restart.
+    Added by us: "stores new tenants again".
 
     Scenario: Redis stops and comes back
       Given Redis runs

@@ -1,7 +1,7 @@
 //! What did not hold, by its cause: each is reported once, however many guarantees it breaks. It renders nothing.
 
-use super::style::harmless;
-use crate::verdicts::{Cause, Guarantee, Outcome, ScenarioResult, Standing};
+use super::style::{Paint, harmless};
+use crate::verdicts::{Cause, Guarantee, Outcome, ScenarioResult, Standing, Verdict, id_order, sorted_ids};
 pub(super) use crate::verdicts::{Key, step_and_message, without_names};
 
 /// Most ids that stand for a cause.
@@ -20,7 +20,18 @@ pub(super) struct Reason<'g, 'v> {
     pub(super) scenario: &'v ScenarioResult,
 }
 
-/// Every cause, in the order in which the run met them.
+/// The guarantees in the order of their ids. Those of a system, and those of a feature, stay together.
+pub(super) fn in_order(verdict: &Verdict) -> Vec<Guarantee<'_>> {
+    let mut guarantees = verdict.guarantees();
+    let systems: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.system).collect();
+    guarantees.sort_by_cached_key(|guarantee| id_order(&guarantee.id));
+    let features: Vec<(&str, &str)> = guarantees.iter().map(|guarantee| (guarantee.system, guarantee.feature)).collect();
+    guarantees.sort_by_cached_key(|guarantee| features.iter().position(|feature| *feature == (guarantee.system, guarantee.feature)));
+    guarantees.sort_by_cached_key(|guarantee| systems.iter().position(|system| *system == guarantee.system));
+    guarantees
+}
+
+/// Every cause, in the order of the guarantees.
 pub(super) fn reasons<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Vec<Reason<'g, 'v>> {
     let mut reasons: Vec<Reason<'g, 'v>> = Vec::new();
     for guarantee in guarantees {
@@ -81,7 +92,7 @@ impl Reason<'_, '_> {
 
 /// `HA-2, HA-3, HA-4 and 19 more`.
 pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
-    let ids: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.id.as_str()).collect();
+    let ids = sorted_ids(guarantees);
     // One more takes no more room than to say so.
     if ids.len() <= NAMED + 1 { ids.join(", ") } else { format!("{} and {} more", ids[..NAMED].join(", "), ids.len() - NAMED) }
 }
@@ -91,6 +102,18 @@ pub(super) fn reason_of(scenario: &ScenarioResult) -> &str {
     match &scenario.cause {
         Some(Cause { text, .. }) => text,
         None => step_and_message(&scenario.outcome).1,
+    }
+}
+
+/// The sign of a standing, and the colour of the sign.
+pub(super) fn sign(standing: Standing) -> (&'static str, Paint) {
+    match standing {
+        Standing::Holds => ("✓", Paint::Good),
+        Standing::HoldsInPart => ("◐", Paint::Odd),
+        Standing::NotProven => ("–", Paint::Odd),
+        Standing::Undecided => ("?", Paint::Odd),
+        Standing::Broken => ("!", Paint::Bad),
+        Standing::Violated => ("✗", Paint::Bad),
     }
 }
 
@@ -108,7 +131,7 @@ pub(super) fn word(standing: Standing) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{manifest::Place, verdicts::Verdict};
+    use crate::manifest::Place;
 
     fn failed(id: &str, message: &str, line: u64) -> ScenarioResult {
         let outcome = Outcome::Failed { step: format!("Then {id}"), message: message.into() };

@@ -9,12 +9,8 @@ type Lines<'g, 'v> = Vec<(Vec<&'g Guarantee<'v>>, &'v str)>;
 /// The sections that have lines, each with its title.
 pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator<Item = (&'static str, Lines<'g, 'v>)> {
     let (mut refuted, mut servers) = (Lines::new(), BTreeMap::<&str, Vec<_>>::new());
-    let (mut retried, mut not_asked) = (Lines::new(), Lines::new());
     for guarantee in guarantees {
         let scenarios = || guarantee.scenarios.iter().copied();
-        retried.extend(scenarios().filter_map(|scenario| Some((vec![guarantee], scenario.retried.as_deref()?))));
-        let reasons: BTreeSet<&str> = scenarios().flat_map(ScenarioResult::not_asked).collect();
-        not_asked.extend(reasons.into_iter().map(|reason| (vec![guarantee], reason)));
         let claims: BTreeSet<&str> =
             scenarios().flat_map(|scenario| &scenario.notes).filter_map(|note| note.strip_prefix(REFUTED)).collect();
         refuted.extend(claims.into_iter().map(|claim| (vec![guarantee], claim)));
@@ -27,9 +23,9 @@ pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator
     servers.remove("object-store");
     let servers = servers.into_iter().map(|(server, guarantees)| (guarantees, server)).collect();
     [
-        ("Not asked", not_asked),
+        ("Not asked", by_sentence(guarantees, |scenario| scenario.not_asked().collect())),
         ("Assumed", by_sentence(guarantees, |scenario| scenario.helps().collect())),
-        ("Retried: the first attempt gave no verdict", retried),
+        ("Retried: the first attempt gave no verdict", by_sentence(guarantees, |scenario| Vec::from_iter(scenario.retried.as_deref()))),
         ("Where the document is wrong", refuted),
         ("Tested with our example servers, not with your images", servers),
     ]

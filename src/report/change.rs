@@ -2,7 +2,7 @@
 
 use super::{
     Style,
-    diagnostic::{self, references},
+    diagnostic::{self, references_to},
     json::{SCHEMA, exit, tool},
     rule_edits,
     style::{Paint, harmless, inert, plural},
@@ -226,6 +226,8 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
     let changes = &compared.changes;
     let Changes { changed, remarks, .. } = changes;
     let shown = changes.findings_to_show(compared.strict);
+    let findings: Vec<Reported> = shown.iter().map(|index| changes.findings[*index].clone()).collect();
+    let numbers = super::shared::numbers(&findings);
     out.extend(changed.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, CHANGED))));
     out.extend(changed.iter().map(|line| format!("  {}\n", harmless(line))));
     out.extend(changes.rules.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, RULES))));
@@ -240,7 +242,7 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
         let width = rows.iter().map(|row| row.what.chars().count()).filter(|width| *width <= WIDEST).max().unwrap_or(0);
         for row in rows {
             let why = match row.why.as_str() {
-                _ if !row.findings.is_empty() => format!(" {}", references(&row.findings)),
+                _ if !row.findings.is_empty() => format!(" {}", references_to(&row.findings, &numbers)),
                 "" => String::new(),
                 why => format!(": {why}"),
             };
@@ -253,7 +255,7 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
             let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, harmless(&line)));
         }
     }
-    out.push_str(&diagnostic::all(&shown.iter().map(|index| changes.findings[*index].clone()).collect::<Vec<_>>(), style));
+    out.push_str(&diagnostic::all(&findings, style));
     out.extend(old_findings(changes, &shown).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, harmless(&line)))));
     let has_finding = |reason: &String| changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text));
     for reason in changes.undecided.iter().filter(|reason| !has_finding(reason)) {

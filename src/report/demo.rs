@@ -2,11 +2,10 @@
 
 use super::{
     Event, Screen, Style,
-    causes::reason_of as because,
+    causes::{reason_of as because, sign},
     html::seen,
     style::{Paint, first_large, harmless, seconds},
     survival::{details, so_far},
-    terminal::sign,
 };
 use crate::verdicts::{Outcome, ScenarioResult, Standing, history::EventKind};
 use std::{

@@ -3,13 +3,15 @@
 use super::{
     Compared, Predicted, Run,
     causes::{ids, reasons, without_names},
+    problems::{self, Problem, Results},
+    shared,
     style::harmless,
     terminal::nearby,
 };
 use crate::{
     manifest::{Place, normal},
     verdicts::{
-        Reported, SURVIVAL, Standing,
+        Reported, SURVIVAL, ScenarioResult, Standing,
         change::{Change, Turn},
         finding::Severity,
     },
@@ -22,6 +24,8 @@ use std::path::Path;
 pub(super) struct Finding {
     /// What it is about: `HA-4`, or the id of a finding.
     rule: String,
+    /// The number and the title of its problem.
+    headline: String,
     text: String,
     place: Place,
     /// It makes the run fail.
@@ -30,14 +34,21 @@ pub(super) struct Finding {
     identity: String,
 }
 
-fn finding(rule: &str, text: &str, place: Option<&Place>, system: &str, is_error: bool) -> Finding {
+fn finding(rule: &str, headline: &str, text: &str, place: Option<&Place>, system: &str, is_error: bool) -> Finding {
     // Some readers take nothing without a line.
     let place = place.cloned().unwrap_or_else(|| Place::of_file(system));
-    Finding { rule: rule.to_owned(), text: harmless(text), place, is_error, identity: without_names(&harmless(text)) }
+    Finding {
+        rule: rule.to_owned(),
+        headline: harmless(headline),
+        text: harmless(text),
+        place,
+        is_error,
+        identity: without_names(&harmless(text)),
+    }
 }
 
 /// The findings about Redis. `fails` says whether the one at an index makes the run fail.
-fn of_rules(all: &[Reported], fails: impl Fn(usize) -> bool) -> Vec<Finding> {
+fn of_rules(all: &[Reported], headline: impl Fn(usize, &Reported) -> String, fails: impl Fn(usize) -> bool) -> Vec<Finding> {
     let file = |one: &Reported| one.finding.place.clone().unwrap_or_else(|| Place::of_file(&one.system)).file;
     let key = |one: &Reported| (one.finding.id.clone(), one.finding.subject.clone(), file(one));
     let note = |(index, reported): (usize, &Reported)| {
@@ -50,7 +61,7 @@ fn of_rules(all: &[Reported], fails: impl Fn(usize) -> bool) -> Vec<Finding> {
         let above = all.iter().filter(|other| key(other) == key(reported) && other.finding.place < found.place).count();
         let noted = |rule: &str, text: &str, is_error, identity| Finding {
             identity,
-            ..finding(rule, text, found.place.as_ref(), system, is_error)
+            ..finding(rule, &headline(index, reported), text, found.place.as_ref(), system, is_error)
         };
         // A warning fails a run only by `--require` or in a gate. That failure is a result of its own.
         let is_required = fails(index) && found.severity == Severity::Warning && found.id != SURVIVAL;
@@ -64,23 +75,28 @@ fn of_rules(all: &[Reported], fails: impl Fn(usize) -> bool) -> Vec<Finding> {
 
 /// What a run found: each cause of a loss, and each reason for which promises do not hold.
 pub(super) fn of_run(run: &Run) -> Vec<Finding> {
-    let (findings, survivals) = (run.verdict.findings(), run.verdict.survivals());
-    let results = survivals.iter().flat_map(|redis| &redis.results);
-    let lost = results.filter(|(event, result)| run.required.contains(event) && result.worst.loses());
-    let required: Vec<usize> = lost.flat_map(|(_, result)| result.explained_by(&findings)).collect();
-    let mut all = of_rules(&findings, |index| findings[index].finding.severity == Severity::Error || required.contains(&index));
+    let results = Results::of(&run.verdict);
+    let problems = results.problems();
+    let of_finding = |_: usize, one: &Reported| {
+        problems::of_finding(&problems, &one.system, &one.finding).map_or_else(|| one.finding.title(), Problem::headline)
+    };
+    let of_scenario = |one: &ScenarioResult| problems::of_scenario(&problems, one).map_or_else(|| one.title(), Problem::headline);
+    let findings = &results.findings;
+    let survivals = run.verdict.survivals();
+    let events = survivals.iter().flat_map(|redis| &redis.results);
+    let lost = events.filter(|(event, result)| run.required.contains(event) && result.worst.loses());
+    let required: Vec<usize> = lost.flat_map(|(_, result)| result.explained_by(findings)).collect();
+    let mut all = of_rules(findings, of_finding, |index| findings[index].finding.severity == Severity::Error || required.contains(&index));
     // The error of a guarantee is reported with it.
     if run.verdict.rows().next().is_none() {
         all.retain(|noted| !noted.is_error);
-        all.extend(of_rules(&run.verdict.errors_without_guarantee(), |_| true));
+        all.extend(of_rules(&run.verdict.errors_without_guarantee(), of_finding, |_| true));
     }
-    let mut guarantees = run.verdict.guarantees();
-    guarantees.retain(|guarantee| !super::survival::has_event_table(guarantee));
-    for reason in reasons(&guarantees).iter().filter(|reason| matches!(reason.standing, Standing::Violated | Standing::Broken)) {
+    for reason in reasons(&results.guarantees).iter().filter(|reason| matches!(reason.standing, Standing::Violated | Standing::Broken)) {
         let blocks = if reason.blocked.is_empty() { String::new() } else { format!("; it blocks {}", ids(&reason.blocked)) };
         let scenario = reason.scenario;
-        let mut noted =
-            finding(&reason.guarantees[0].id, &format!("{}{blocks}", reason.headline()), scenario.lines().next(), &scenario.system, true);
+        let text = format!("{}{blocks}", reason.headline());
+        let mut noted = finding(&reason.guarantees[0].id, &of_scenario(scenario), &text, scenario.lines().next(), &scenario.system, true);
         let rows = super::violation::rows(scenario)
             .into_iter()
             .filter(|(name, _)| matches!(*name, "document" | "cause" | "fix" | "caution" | "values"));
@@ -88,17 +104,24 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
         all.push(noted);
     }
     for exemption in &run.verdict.exemptions {
-        all.push(finding(&exemption.guarantee, &exemption.to_string(), Some(&exemption.place), &exemption.system, false));
+        all.push(finding(
+            &exemption.guarantee,
+            "A guarantee is exempt",
+            &exemption.to_string(),
+            Some(&exemption.place),
+            &exemption.system,
+            false,
+        ));
     }
-    let bypassed = run.verdict.bypassed_fault();
-    all.extend(
-        bypassed.map(|(scenario, cause)| finding(&scenario.guarantee, &cause.text, scenario.manifests.first(), &scenario.system, true)),
-    );
+    if let Some((scenario, cause)) = run.verdict.bypassed_fault() {
+        all.push(finding(&scenario.guarantee, &of_scenario(scenario), &cause.text, scenario.manifests.first(), &scenario.system, true));
+    }
     from_the_top(all)
 }
 
 pub(super) fn of_predicted(predicted: &Predicted) -> Vec<Finding> {
-    let mut all = of_rules(&predicted.findings, |_| false);
+    let numbers = shared::numbers(&predicted.findings);
+    let mut all = of_rules(&predicted.findings, |index, reported| shared::headline(reported, numbers.get(&index)), |_| false);
     for (noted, reported) in all.iter_mut().zip(&predicted.findings) {
         noted.is_error = predicted.fails(reported);
     }
@@ -134,24 +157,41 @@ pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
         let what: Vec<&str> = changes.iter().map(|change| change.what.as_str()).collect();
         let why = if first.why.is_empty() { String::new() } else { format!(": {}", first.why.join("; ")) };
         let text = format!("{}, {}: {}{why}", first.subject, what.join(", "), super::change::turned(&compared.changes, first));
-        finding(SURVIVAL, &text, first.place.as_ref(), &first.system, first.turn.fails(compared.strict))
+        finding(SURVIVAL, title_of_turn(first.turn), &text, first.place.as_ref(), &first.system, first.turn.fails(compared.strict))
     };
     let fails = |index| explained.iter().any(|change| change.turn.fails(compared.strict) && change.findings.contains(&index));
-    let mut all = of_rules(&compared.changes.findings, fails);
+    let shown = compared.changes.findings_to_show(compared.strict);
+    let numbers = shared::numbers(&shown.iter().map(|index| compared.changes.findings[*index].clone()).collect::<Vec<_>>());
+    let headline = |index: usize, reported: &Reported| {
+        shared::headline(reported, shown.binary_search(&index).ok().and_then(|position| numbers.get(&position)))
+    };
+    let mut all = of_rules(&compared.changes.findings, headline, fails);
     all.extend(changes.chunk_by(alike).map(of));
-    all.extend(compared.changes.error.iter().map(|error| finding("gate", &error.reason, None, ".", true)));
+    all.extend(
+        compared.changes.error.iter().map(|error| finding("gate", "The change could not be tested", &error.reason, None, ".", true)),
+    );
     all.sort_by_key(|finding| !finding.is_error);
     below(&compared.folder, all)
+}
+
+fn title_of_turn(turn: Turn) -> &'static str {
+    match turn {
+        Turn::Worse => "The change makes a result worse",
+        Turn::Gone => "The change removes something that was tested",
+        Turn::NewAndBad => "The change adds something with a bad result",
+        Turn::AsBad => "A result is as bad as before the change",
+        _ => "The effect of the change is not known",
+    }
 }
 
 /// Commands by which a job of GitHub puts notes beside lines; they are obeyed on its standard output.
 pub(super) fn github(findings: &[Finding]) -> String {
     let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
     let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");
-    let line = |Finding { rule, text, place, is_error, .. }: &Finding| {
+    let line = |Finding { rule, headline, text, place, is_error, .. }: &Finding| {
         let kind = if *is_error { "error" } else { "warning" };
         let (file, line) = (property(&nearby(&place.file)), place.line.max(1));
-        format!("::{kind} file={file},line={line},title={}::{}\n", property(&format!("Redis: {rule}")), data(text))
+        format!("::{kind} file={file},line={line},title={}::{}\n", property(&format!("{headline} ({rule})")), data(text))
     };
     findings.iter().map(line).collect()
 }
@@ -161,7 +201,7 @@ pub(super) fn gitlab(findings: &[Finding]) -> String {
     let one = |finding: &Finding| {
         json!({
             "check_name": finding.rule,
-            "description": finding.text,
+            "description": format!("{}\n{}", finding.headline, finding.text),
             "fingerprint": fingerprint(finding),
             "severity": if finding.is_error { "major" } else { "minor" },
             "location": { "path": nearby(&finding.place.file), "lines": { "begin": finding.place.line.max(1) } },
@@ -181,7 +221,7 @@ pub(super) fn sarif(findings: &[Finding]) -> String {
         json!({
             "ruleId": finding.rule,
             "level": if finding.is_error { "error" } else { "warning" },
-            "message": { "text": finding.text },
+            "message": { "text": format!("{}\n{}", finding.headline, finding.text) },
             "locations": [{ "physicalLocation": physical }],
             "partialFingerprints": { "finding/v1": fingerprint(finding) },
         })
@@ -212,7 +252,7 @@ fn uri(path: &Path) -> String {
 mod tests {
     use super::*;
     use crate::verdicts::{
-        Outcome, ScenarioResult, Verdict,
+        Outcome, Verdict,
         survival::{Event, Fate, Survival},
     };
 
@@ -231,8 +271,8 @@ mod tests {
 
     #[test]
     fn each_finding_is_one_command_whatever_its_text_says() {
-        let expected = "::error file=redis.yaml,line=23,title=Redis%3A survival::StatefulSet shop/redis (pod deleted, node lost): the data directory is an emptyDir
-::error file=a b/redis%2C1.yaml,line=7,title=Redis%3A HA-4::HA-4: lost 9%25,%0A::error::no
+        let expected = "::error file=redis.yaml,line=23,title=[2] The data directory is an emptyDir (survival)::StatefulSet shop/redis (pod deleted, node lost): the data directory is an emptyDir
+::error file=a b/redis%2C1.yaml,line=7,title=[1] Not met%3A A promise (HA-4)::HA-4: lost 9%25,%0A::error::no
 ";
         assert_eq!(github(&of_run(&run())), expected);
     }

@@ -1,7 +1,15 @@
 //! The report for programs: JSON with a schema number that moves when a field changes its meaning or goes.
 
-use super::{Run, causes::reason_of};
-use crate::{base::build, plan::spec::Coverage, verdicts::Ending};
+use super::{
+    Run,
+    causes::reason_of,
+    problems::{Problem, Results, Urgency},
+};
+use crate::{
+    base::build,
+    plan::spec::Coverage,
+    verdicts::{Ending, sorted_ids},
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -11,6 +19,8 @@ pub(super) const SCHEMA: u32 = 1;
 /// Writes the whole report.
 pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
     let verdict = &run.verdict;
+    let results = Results::of(verdict);
+    let problems: Vec<Value> = results.problems().iter().map(problem).collect();
     let mut report = json!({
         "schema": SCHEMA,
         "tool": tool(&run.version),
@@ -25,7 +35,8 @@ pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
         "exit": exit(&run.exit()),
         "counts": verdict.counts(),
         "guarantees": verdict.guarantees(),
-        "findings": verdict.findings(),
+        "problems": problems,
+        "findings": results.findings,
         "hints": verdict.hints(),
         "survival": verdict.survivals(),
         "remarks": verdict.remarks,
@@ -52,6 +63,26 @@ pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
         }
     }
     format!("{report:#}\n")
+}
+
+fn problem(problem: &Problem<'_, '_>) -> Value {
+    let severity = match problem.urgency {
+        Urgency::Blocker | Urgency::Error => "error",
+        Urgency::NoVerdict | Urgency::NotTested => "untested",
+        Urgency::Warning => "warning",
+    };
+    let mut entry = json!({
+        "number": problem.number,
+        "severity": severity,
+        "title": problem.source.title(),
+        "guarantees": sorted_ids(&problem.affected),
+        "findings": problem.findings,
+    });
+    if let Some(place) = problem.source.place() {
+        entry["file"] = json!(place.file.display().to_string());
+        entry["line"] = json!(place.line);
+    }
+    entry
 }
 
 /// `version` is the package's alone. The digest is known only of this build, not of a run that a caller of the library made up.

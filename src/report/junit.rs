@@ -1,6 +1,12 @@
 //! JUnit XML as Jenkins' schema (junit-10.xsd) and GitLab read it: a suite for each document, a case for each scenario.
 
-use super::{Compared, Predicted, Run, Style, change::turned, terminal::nearby};
+use super::{
+    Compared, Predicted, Run, Style,
+    change::turned,
+    problems::{self, Problem, Results},
+    shared,
+    terminal::nearby,
+};
 use crate::verdicts::{
     Outcome, Reported, ScenarioResult,
     finding::Severity,
@@ -11,11 +17,14 @@ use quick_junit::{
     NonSuccessKind::{Error, Failure},
     Report, TestCase, TestCaseStatus as Status, TestSuite,
 };
+use std::collections::BTreeMap;
 
 /// Writes the report of `verify`.
 pub(super) fn render(run: &Run, _: &Style) -> String {
     let mut report = Report::new("redis-conformance");
     report.set_time(run.took);
+    let results = Results::of(&run.verdict);
+    let problems = results.problems();
     let mut documents: Vec<Vec<&ScenarioResult>> = Vec::new();
     for scenario in &run.verdict.scenarios {
         match documents.iter_mut().find(|known| (&known[0].system, &known[0].feature) == (&scenario.system, &scenario.feature)) {
@@ -31,20 +40,21 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
         let properties = [("run", &run.id), ("target", &run.target), ("version", &run.version)].into_iter();
         let properties = properties.chain(run.verdict.remarks.iter().map(|remark| ("remark", remark)));
         suite.add_properties(properties.map(|(name, value)| (name, value.as_str())));
-        suite.add_test_cases(scenarios.iter().map(|scenario| scenario_case(scenario, run)));
+        suite.add_test_cases(scenarios.iter().map(|scenario| scenario_case(scenario, run, &problems)));
         report.add_test_suite(suite);
     }
     let others = run.verdict.other_findings.iter().filter(|reported| !reported.finding.is_hint);
     for Reported { system, finding, .. } in run.verdict.build_errors().iter().chain(others) {
         let is_of_build = finding.repaired_in_copy && finding.id == rule_ids::MANIFESTS_DO_NOT_START;
         let name = if is_of_build { format!("{} builds", finding.subject) } else { format!("{}: {}", finding.subject, finding.id) };
+        let headline = problems::of_finding(&problems, system, finding).map_or_else(|| finding.title(), Problem::headline);
         let mut suite = TestSuite::new(system.as_str());
         suite.add_test_case(if finding.severity == Severity::Error {
             let mut status = Status::non_success(Failure);
-            status.set_type("violated").set_description(finding.to_string());
+            status.set_type("violated").set_message(headline).set_description(finding.to_string());
             case(system, &name, status, &[])
         } else {
-            case(system, &name, Status::success(), &[finding.to_string()])
+            case(system, &name, Status::success(), &[headline, finding.to_string()])
         });
         report.add_test_suite(suite);
     }
@@ -71,7 +81,8 @@ pub(super) fn change(compared: &Compared, _: &Style) -> String {
         if change.turn.fails(compared.strict) {
             status.set_type("worse");
         }
-        let findings: Vec<String> = change.findings.iter().map(|&index| changes.findings[index].finding.to_string()).collect();
+        let findings = change.findings.iter().map(|&index| &changes.findings[index].finding);
+        let findings: Vec<String> = findings.flat_map(|finding| [finding.title(), finding.to_string()]).collect();
         suite.add_test_case(case(&change.system, &format!("{}: {}", change.subject, change.what), status, &findings));
     }
     let undecided = changes.undecided.iter().map(|reason| ("not tested", Status::skipped(), reason));
@@ -88,14 +99,16 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     const NAME: &str = "redis-conformance check";
     let mut suite = TestSuite::new(NAME);
     suite.add_test_case(case("check", &predicted.exit().reason, Status::success(), &[]));
-    for reported in &predicted.findings {
+    let numbers = shared::numbers(&predicted.findings);
+    for (index, reported) in predicted.findings.iter().enumerate() {
+        let headline = shared::headline(reported, numbers.get(&index));
         let (name, text) = (format!("{}: {}", reported.finding.subject, reported.finding.id), reported.finding.to_string());
         suite.add_test_case(if predicted.fails(reported) {
             let mut status = Status::non_success(Failure);
-            status.set_description(text);
+            status.set_message(headline).set_description(text);
             case(&reported.system, &name, status, &[])
         } else {
-            case(&reported.system, &name, Status::success(), &[text])
+            case(&reported.system, &name, Status::success(), &[headline, text])
         });
     }
     xml(Report::new(NAME).add_test_suite(suite))
@@ -115,7 +128,8 @@ fn words(survival: &Survival) -> String {
     format!("{} {}: {}; {}", survival.redis, survival.event, survival.fate, parts.join("; "))
 }
 
-fn scenario_case(scenario: &ScenarioResult, run: &Run) -> TestCase {
+fn scenario_case(scenario: &ScenarioResult, run: &Run, problems: &[Problem<'_, '_>]) -> TestCase {
+    let headline = || problems::of_scenario(problems, scenario).map_or_else(|| scenario.title(), Problem::headline);
     let explained = |mut status: Status, kind: &str, message: &str, step: &str, text: &str| {
         status.set_type(kind).set_message(message.lines().next().unwrap_or_default()).set_description(details(scenario, step, text));
         status
@@ -125,10 +139,11 @@ fn scenario_case(scenario: &ScenarioResult, run: &Run) -> TestCase {
             let message = format!("--require {}: {}", survival.event, words(survival));
             explained(Status::non_success(Failure), "lost", &message, "", &message)
         }),
-        Outcome::Failed { step, message } => {
-            explained(Status::non_success(Failure), if scenario.is_blocked() { "blocked" } else { "violated" }, message, step, message)
+        Outcome::Failed { step, message } if scenario.is_blocked() => {
+            explained(Status::non_success(Failure), "blocked", &format!("blocked: {}", headline()), step, message)
         }
-        Outcome::Broken { step, message } => explained(Status::non_success(Error), "broken", message, step, message),
+        Outcome::Failed { step, message } => explained(Status::non_success(Failure), "violated", &headline(), step, message),
+        Outcome::Broken { step, message } => explained(Status::non_success(Error), "broken", &headline(), step, message),
         Outcome::Unsupported { capability, reason } => {
             explained(Status::skipped(), "not-proven-here", &format!("not tested: {capability}"), "", reason)
         }
@@ -136,7 +151,11 @@ fn scenario_case(scenario: &ScenarioResult, run: &Run) -> TestCase {
     };
     let fixtures = scenario.fixtures.iter().map(|fixture| format!("with fixture {fixture}"));
     let survival = scenario.survival.iter().filter(|survival| !survival.details.only_workers).map(|survival| words(survival));
-    let output: Vec<String> = survival.chain(super::caveats::log(&run.verdict, scenario)).chain(fixtures).collect();
+    let findings = run.verdict.findings_of(scenario);
+    let own = findings.iter().filter_map(|finding| problems::of_finding(problems, &scenario.system, finding));
+    let headlines: BTreeMap<usize, String> = own.map(|problem| (problem.number, problem.headline())).collect();
+    let output: Vec<String> =
+        survival.chain(headlines.into_values()).chain(super::caveats::log(&run.verdict, scenario)).chain(fixtures).collect();
     let repetition = if scenario.repetition > 1 { format!(" #{}", scenario.repetition) } else { String::new() };
     let name = format!("{}: {}{repetition}", scenario.promise, scenario.scenario);
     let mut case = case(&format!("{}.{}", scenario.system, scenario.guarantee), &name, status, &output);

@@ -2,8 +2,8 @@
 
 use super::{
     Style,
+    causes::sign,
     style::{Paint, harmless, plural},
-    terminal::sign,
 };
 use crate::verdicts::{Outcome, ScenarioResult};
 use std::fmt::Write as _;

@@ -2,8 +2,9 @@
 
 use super::{
     Style,
+    causes::sign,
     style::{Paint, harmless, wrapped},
-    terminal::{shell_words, sign},
+    terminal::shell_words,
 };
 use crate::verdicts::{
     Standing, Verdict,

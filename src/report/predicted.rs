@@ -3,7 +3,9 @@
 use super::{
     Format, Listed, Paint, Style,
     applications::first_lines,
-    diagnostic, findings, html, inert, json, junit, remarks,
+    diagnostic, findings, html, inert, json, junit,
+    problems::SHOWN_WHOLE,
+    remarks,
     shared::{self, Shared},
     style::plural,
 };
@@ -101,10 +103,26 @@ fn deployments(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> S
     out
 }
 
+/// A long list begins with its counts, and has only a line for each later fault.
+fn list_of_faults(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> String {
+    let has_several = predicted.deployments.len() > 1;
+    let (whole, others) = faults.split_at(if predicted.verbose { faults.len() } else { faults.len().min(SHOWN_WHOLE) });
+    let mut out = if faults.len() > SHOWN_WHOLE { format!("{}\n", counts(faults, None)) } else { String::new() };
+    out.extend(whole.iter().zip(1..).map(|(fault, number)| diagnostic::text(number, fault, has_several, style)));
+    if !others.is_empty() {
+        out.push('\n');
+        for (fault, number) in others.iter().zip(whole.len() + 1..) {
+            out.push_str(&diagnostic::one_line(&diagnostic::heading(number, fault, style), fault.first.finding.place.as_ref(), style));
+        }
+        let _ = writeln!(out, "{}", style.paint(Paint::Quiet, "-v shows all details."));
+    }
+    out
+}
+
 /// The report for a terminal, without the line that has the exit code.
 pub(crate) fn predictions(predicted: &Predicted, style: &Style) -> String {
-    let (faults, has_several) = (shared::group(&predicted.findings), predicted.deployments.len() > 1);
-    let mut out: String = faults.iter().enumerate().map(|(index, fault)| diagnostic::text(&[index], fault, has_several, style)).collect();
+    let faults = shared::group(&predicted.findings);
+    let mut out = list_of_faults(predicted, &faults, style);
     if !predicted.deployments.is_empty() {
         let _ = write!(out, "\n{}", deployments(predicted, &faults, style));
     }

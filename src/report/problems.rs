@@ -1,15 +1,22 @@
-//! What to fix, in the order in which to fix it. Each cause is one problem, however many guarantees it affects. It renders nothing.
+//! The problems of a run, in the order in which to fix them. Each cause has one number, which all formats share. It renders nothing.
 
 use super::{
-    causes::{Reason, reason_of, reasons},
+    causes::{Reason, in_order, reason_of, reasons},
     shared::{self, Shared},
     style::harmless,
+    survival::has_event_table,
 };
-use crate::verdicts::{
-    Guarantee, Outcome, Reported, ScenarioResult, Standing, Verdict,
-    finding::{Finding, Severity},
+use crate::{
+    manifest::Place,
+    verdicts::{
+        Guarantee, Outcome, Reported, ScenarioResult, Standing, Verdict,
+        finding::{Finding, Severity},
+    },
 };
 use std::cmp::Reverse;
+
+/// So many problems are shown whole, unless the reader asks for all.
+pub(super) const SHOWN_WHOLE: usize = 5;
 
 /// How soon a problem must be fixed, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,6 +27,21 @@ pub(super) enum Urgency {
     NoVerdict,
     NotTested,
     Warning,
+}
+
+impl Urgency {
+    pub(super) fn is_error(self) -> bool {
+        self <= Self::Error
+    }
+
+    /// A limit of the test is no fault of the manifests, and has a heading of its own.
+    pub(super) fn heading(self) -> &'static str {
+        match self {
+            Self::Blocker | Self::Error => "What to fix first",
+            Self::NoVerdict | Self::NotTested => "What could not be tested",
+            Self::Warning => "What to look at",
+        }
+    }
 }
 
 /// Where a problem's details are.
@@ -36,35 +58,116 @@ pub(super) enum Source<'g, 'v> {
 /// One thing to fix.
 #[derive(Debug)]
 pub(super) struct Problem<'g, 'v> {
+    /// From 1.
+    pub(super) number: usize,
     pub(super) urgency: Urgency,
+    /// The one that says most about the cause.
     pub(super) source: Source<'g, 'v>,
-    /// All that it violates, blocks or puts a warning on, in the order of the run.
+    /// Further failures and findings with the same cause.
+    pub(super) repeats: Vec<Source<'g, 'v>>,
+    /// All that it violates, blocks or puts a warning on.
     pub(super) affected: Vec<&'g Guarantee<'v>>,
+    /// Indices into [`Results::findings`].
+    pub(super) findings: Vec<usize>,
 }
 
-/// The problems of a run, by urgency and then by how many guarantees they affect. `findings` are those of [`Verdict::findings`].
-pub(super) fn to_fix<'g, 'v>(verdict: &'v Verdict, guarantees: &'g [Guarantee<'v>], findings: &'g [Reported]) -> Vec<Problem<'g, 'v>> {
-    let mut sources: Vec<(Urgency, Source<'g, 'v>)> = Vec::new();
-    for reason in reasons(guarantees) {
-        if let Some(urgency) = urgency_of_reason(&reason, verdict.interrupted) {
-            sources.push((urgency, Source::Failure(reason)));
-        }
+/// What the problems of a run are made from.
+pub(super) struct Results<'v> {
+    verdict: &'v Verdict,
+    /// In the order of their ids, without those that a table of events shows.
+    pub(super) guarantees: Vec<Guarantee<'v>>,
+    pub(super) findings: Vec<Reported>,
+}
+
+impl<'v> Results<'v> {
+    pub(super) fn of(verdict: &'v Verdict) -> Self {
+        let mut guarantees = in_order(verdict);
+        guarantees.retain(|guarantee| !has_event_table(guarantee));
+        Self { verdict, guarantees, findings: verdict.findings() }
     }
-    sources.extend(verdict.bypassed_fault().map(|(scenario, _)| (Urgency::Blocker, Source::Crash(scenario))));
-    for fault in shared::group(findings) {
-        let is_reported = |one: &Reported| sources.iter().any(|(_, source)| source.covers(&one.system, &one.finding));
-        let is_new = |one: &Reported| !is_reported(one) && !only_repeats_a_failure(verdict, one);
-        if is_new(fault.first) || fault.also.iter().copied().any(is_new) {
-            sources.push((urgency_of_finding(&fault.first.finding), Source::Finding(fault)));
+
+    /// By urgency, and then by how many guarantees they affect.
+    pub(super) fn problems(&self) -> Vec<Problem<'_, 'v>> {
+        let mut problems = one_for_each_cause(self.sources());
+        for problem in &mut problems {
+            let affected = self.guarantees.iter().filter(|guarantee| guarantee.scenarios.iter().any(|one| problem.shows_in(one)));
+            problem.affected = affected.collect();
         }
+        problems.sort_by_key(|problem| (problem.urgency, Reverse(problem.affected.len())));
+        for (index, problem) in problems.iter_mut().enumerate() {
+            problem.number = index + 1;
+        }
+        for index in 0..self.findings.len() {
+            if let Some(owner) = self.owner_of(index, &problems) {
+                problems[owner].findings.push(index);
+            }
+        }
+        problems
     }
-    let mut problems = Vec::new();
+
+    fn sources(&self) -> Vec<(Urgency, Source<'_, 'v>)> {
+        let mut sources = Vec::new();
+        for reason in reasons(&self.guarantees) {
+            if let Some(urgency) = urgency_of_reason(&reason, self.verdict.interrupted) {
+                sources.push((urgency, Source::Failure(reason)));
+            }
+        }
+        sources.extend(self.verdict.bypassed_fault().map(|(scenario, _)| (Urgency::Blocker, Source::Crash(scenario))));
+        for fault in shared::group(&self.findings) {
+            if !fault.all().all(|reported| only_repeats_a_failure(self.verdict, reported)) {
+                sources.push((urgency_of_finding(&fault.first.finding), Source::Finding(fault)));
+            }
+        }
+        sources
+    }
+
+    /// The position of the problem that a finding belongs to.
+    fn owner_of(&self, index: usize, problems: &[Problem<'_, '_>]) -> Option<usize> {
+        let is_its_fault = |source: &Source<'_, '_>| matches!(source, Source::Finding(fault) if fault.indices.contains(&index));
+        if let Some(owner) = problems.iter().position(|problem| problem.sources().any(is_its_fault)) {
+            return Some(owner);
+        }
+        let Reported { system, finding, .. } = &self.findings[index];
+        let failed = self.verdict.scenarios.iter().find(|scenario| scenario.system == *system && scenario.findings.contains(finding))?;
+        problems.iter().position(|problem| problem.ends(failed))
+    }
+}
+
+fn one_for_each_cause<'g, 'v>(mut sources: Vec<(Urgency, Source<'g, 'v>)>) -> Vec<Problem<'g, 'v>> {
+    // The first source of a cause speaks for the others. A warning never speaks for an error.
+    sources.sort_by_key(|(urgency, source)| ((*urgency).max(Urgency::Error), source.rank()));
+    let mut problems: Vec<Problem<'g, 'v>> = Vec::new();
     for (urgency, source) in sources {
-        let affected = guarantees.iter().filter(|guarantee| guarantee.scenarios.iter().any(|scenario| source.affects(scenario))).collect();
-        problems.push(Problem { urgency, source, affected });
+        if let Some(known) = problems.iter_mut().find(|known| known.sources().any(|own| own.explains(&source))) {
+            known.urgency = known.urgency.min(urgency);
+            known.repeats.push(source);
+        } else {
+            problems.push(Problem { number: 0, urgency, source, repeats: Vec::new(), affected: Vec::new(), findings: Vec::new() });
+        }
     }
-    problems.sort_by_key(|problem| (problem.urgency, Reverse(problem.affected.len())));
     problems
+}
+
+/// The problem that kept a scenario from passing.
+pub(super) fn of_scenario<'p, 'g, 'v>(problems: &'p [Problem<'g, 'v>], scenario: &ScenarioResult) -> Option<&'p Problem<'g, 'v>> {
+    if let Some(problem) = problems.iter().find(|problem| problem.ends(scenario)) {
+        return Some(problem);
+    }
+    // An event has only its findings.
+    let error = scenario.findings().into_iter().find(|finding| finding.severity == Severity::Error && !finding.repaired_in_copy)?;
+    of_finding(problems, &scenario.system, &error)
+}
+
+/// The problem that a finding of this system belongs to.
+pub(super) fn of_finding<'p, 'g, 'v>(problems: &'p [Problem<'g, 'v>], system: &str, finding: &Finding) -> Option<&'p Problem<'g, 'v>> {
+    let has_it = |source: &Source<'_, '_>| source.findings().contains(&(system, finding));
+    let exact = problems.iter().find(|problem| problem.sources().any(has_it));
+    exact.or_else(|| problems.iter().find(|problem| problem.sources().any(|source| source.covers(system, finding))))
+}
+
+/// The number of the problem of each finding, by the index of the finding.
+pub(super) fn numbers(problems: &[Problem<'_, '_>]) -> shared::Numbers {
+    problems.iter().flat_map(|problem| problem.findings.iter().map(|index| (*index, problem.number))).collect()
 }
 
 /// `None` if there is nothing to fix: the target or the manifests lack something, or the run was interrupted.
@@ -78,7 +181,7 @@ fn urgency_of_reason(reason: &Reason<'_, '_>, interrupted: bool) -> Option<Urgen
     }
 }
 
-fn urgency_of_finding(finding: &Finding) -> Urgency {
+pub(super) fn urgency_of_finding(finding: &Finding) -> Urgency {
     match finding.severity {
         Severity::Error if finding.repaired_in_copy => Urgency::Blocker,
         Severity::Error => Urgency::Error,
@@ -93,38 +196,113 @@ fn only_repeats_a_failure(verdict: &Verdict, reported: &Reported) -> bool {
     reported.finding.severity == Severity::Error && verdict.scenarios.iter().any(has_its_id)
 }
 
-/// Whether two findings are one cause. Warnings of steps have the id of their guarantee, so only their texts tell.
+/// Whether two findings are one cause. Those of steps have the id of their guarantee, so only their texts or their fixes tell.
 fn is_same_cause(one: &Finding, other: &Finding) -> bool {
-    let is_same_error = one.severity == Severity::Error && (&one.id, &one.subject) == (&other.id, &other.subject);
-    one.place == other.place && (is_same_error || one.text == other.text)
+    if one.place != other.place {
+        return false;
+    }
+    if one.is_of_rule() && other.is_of_rule() {
+        return one.has_cause_of(other);
+    }
+    let has_same_fix = one.fix.as_ref().zip(other.fix.as_ref()).is_some_and(|(own, its)| own.text == its.text);
+    let is_same_edit = has_same_fix && one.place.is_some() && one.id != other.id;
+    is_same_edit || one.text == other.text
 }
 
-impl Source<'_, '_> {
-    /// Whether its details say what this finding says.
-    fn covers(&self, system: &str, finding: &Finding) -> bool {
+impl<'v> Source<'_, 'v> {
+    fn scenario(&self) -> Option<&'v ScenarioResult> {
         match self {
-            Self::Failure(Reason { scenario, .. }) => {
-                scenario.system == system && scenario.errors().any(|error| is_same_cause(error, finding))
-            }
-            Self::Crash(_) => false,
-            Self::Finding(fault) => {
-                let mut all = [&fault.first].into_iter().chain(&fault.also);
-                all.any(|known| known.system == system && is_same_cause(&known.finding, finding))
-            }
+            Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => Some(scenario),
+            Self::Finding(_) => None,
         }
     }
 
-    fn affects(&self, scenario: &ScenarioResult) -> bool {
-        let ends_by_it = match self {
+    /// The findings that its details show, each with its system.
+    fn findings(&self) -> Vec<(&str, &Finding)> {
+        match self {
+            Self::Failure(Reason { scenario, .. }) => scenario.errors().map(|error| (scenario.system.as_str(), error)).collect(),
+            Self::Crash(_) => Vec::new(),
+            Self::Finding(fault) => fault.all().map(|reported| (reported.system.as_str(), &reported.finding)).collect(),
+        }
+    }
+
+    /// Lower for those that say more about their cause.
+    fn rank(&self) -> u8 {
+        let Some(scenario) = self.scenario() else { return 1 };
+        match (scenario.causes().next(), scenario.is_blocked()) {
+            (Some(_), false) => 0,
+            (Some(_), true) => 2,
+            (None, false) => 3,
+            (None, true) => 4,
+        }
+    }
+
+    /// Whether its details say what this finding says.
+    fn covers(&self, system: &str, finding: &Finding) -> bool {
+        self.findings().into_iter().any(|(its_system, own)| its_system == system && is_same_cause(own, finding))
+    }
+
+    /// Whether the other has no cause that this one lacks.
+    fn explains(&self, other: &Self) -> bool {
+        let findings = other.findings();
+        if !findings.is_empty() && findings.iter().all(|(system, finding)| self.covers(system, finding)) {
+            return true;
+        }
+        let Some((own, its)) = self.scenario().zip(other.scenario()) else { return false };
+        is_same_crash(own, its) && its.causes().next().is_none()
+    }
+
+    fn ends(&self, scenario: &ScenarioResult) -> bool {
+        match self {
             Self::Failure(reason) => reason.is_of(scenario),
             Self::Crash(first) => scenario.system == first.system && scenario.cause == first.cause,
             Self::Finding(_) => false,
-        };
-        ends_by_it || scenario.findings.iter().any(|finding| self.covers(&scenario.system, finding))
+        }
+    }
+
+    pub(super) fn title(&self) -> String {
+        harmless(&match self {
+            Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => scenario.title(),
+            Self::Finding(fault) => fault.first.finding.title(),
+        })
+    }
+
+    /// The first line to edit.
+    pub(super) fn place(&self) -> Option<&Place> {
+        match self {
+            Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => scenario.lines().next(),
+            Self::Finding(fault) => fault.first.finding.place.as_ref(),
+        }
     }
 }
 
-impl Problem<'_, '_> {
+/// Steps that meet one crash may name different lines.
+fn is_same_crash(one: &ScenarioResult, other: &ScenarioResult) -> bool {
+    let have_failed = [one, other].iter().all(|scenario| scenario.outcome.standing() == Standing::Violated);
+    let has_same_text = one.cause.as_ref().zip(other.cause.as_ref()).is_some_and(|(own, its)| own.text == its.text);
+    have_failed && has_same_text && one.system == other.system
+}
+
+impl<'g, 'v> Problem<'g, 'v> {
+    pub(super) fn sources(&self) -> impl Iterator<Item = &Source<'g, 'v>> {
+        std::iter::once(&self.source).chain(&self.repeats)
+    }
+
+    /// Whether it kept the scenario from passing as written.
+    pub(super) fn ends(&self, scenario: &ScenarioResult) -> bool {
+        self.sources().any(|source| source.ends(scenario))
+    }
+
+    fn shows_in(&self, scenario: &ScenarioResult) -> bool {
+        let is_own = |finding: &Finding| self.sources().any(|source| source.covers(&scenario.system, finding));
+        self.ends(scenario) || scenario.findings.iter().any(is_own)
+    }
+
+    /// `[1] Sentinel cannot resolve its master's name`.
+    pub(super) fn headline(&self) -> String {
+        format!("[{}] {}", self.number, self.source.title())
+    }
+
     /// What is wrong: the cause that a rule found, or else what was seen.
     pub(super) fn text(&self) -> String {
         let scenario = match &self.source {
@@ -144,7 +322,7 @@ impl Problem<'_, '_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{manifest::Place, report::causes::ids};
+    use crate::{report::causes::ids, verdicts::finding::Fix};
 
     fn finding(id: &str, severity: Severity, text: &str) -> Finding {
         Finding { severity, ..Finding::warning(id, String::new(), text.into(), Some(Place::of_file("a.yaml"))) }
@@ -161,8 +339,7 @@ mod tests {
 
     fn listed(scenarios: Vec<ScenarioResult>) -> Vec<String> {
         let verdict = Verdict { scenarios, ..Verdict::default() };
-        let (guarantees, findings) = (verdict.guarantees(), verdict.findings());
-        to_fix(&verdict, &guarantees, &findings).iter().map(|problem| format!("{}: {}", ids(&problem.affected), problem.text())).collect()
+        Results::of(&verdict).problems().iter().map(|problem| format!("{}: {}", ids(&problem.affected), problem.text())).collect()
     }
 
     #[test]
@@ -183,7 +360,7 @@ mod tests {
 
     #[test]
     fn a_cause_is_one_problem_for_all_guarantees_that_have_it() {
-        let quorum = |severity, text| finding("quorum", severity, text);
+        let quorum = |severity, text| Finding { title: Some("No quorum".into()), ..finding("quorum", severity, text) };
         let scenarios = vec![
             passed("A-1", finding("A-1", Severity::Warning, "no budget")),
             passed("A-2", finding("A-2", Severity::Warning, "no budget")),
@@ -191,6 +368,24 @@ mod tests {
             ScenarioResult { findings: vec![quorum(Severity::Error, "the quorum is too high")], ..failed("A-4", "no failover") },
         ];
         assert_eq!(listed(scenarios), ["A-3, A-4: the quorum is too high", "A-1, A-2: no budget"]);
+    }
+
+    #[rstest::rstest]
+    #[case::same_edit(Severity::Error, "Set it.", &["A-2, A-10: no name"])]
+    #[case::another_edit(Severity::Error, "Remove it.", &["A-10: no name", "A-2: no start"])]
+    #[case::a_warning_never_speaks_for_an_error(Severity::Warning, "Set it.", &["A-2, A-10: no start"])]
+    fn a_failure_that_needs_the_edit_of_a_rule_shares_its_number(#[case] severity: Severity, #[case] fix: &str, #[case] expected: &[&str]) {
+        let mut of_rule = finding("resolve", severity, "no name");
+        of_rule.title = Some("No name".into());
+        of_rule.fix = Some(Fix::advice("Set it.".into(), true));
+        let mut failure = failed("A-2", "no start");
+        failure.findings[0].fix = Some(Fix::advice(fix.into(), true));
+        assert_eq!(listed(vec![passed("A-10", of_rule), failure]), expected);
+    }
+
+    #[test]
+    fn two_failures_of_one_guarantee_at_one_line_are_two_problems() {
+        assert_eq!(listed(vec![failed("A-1", "no claim"), failed("A-1", "no probe")]), ["A-1: no claim", "A-1: no probe"]);
     }
 
     #[test]

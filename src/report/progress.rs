@@ -2,11 +2,10 @@
 
 use super::{
     Event, Purpose, Style,
-    causes::{Key, reason_of as because, word},
+    causes::{Key, reason_of as because, sign, word},
     pulls::Pulls,
     style::{Paint, harmless, inert, plural, seconds},
     survival::so_far,
-    terminal::sign,
 };
 use crate::{
     base::wait::Waiting,

@@ -20,6 +20,22 @@ const SUBSTITUTES: [&str; 10] = [
 ];
 const MOST: usize = 8;
 
+/// Stands between a container and the reason why it is not started.
+pub(crate) const NOT_STARTED: &str = ", is not started: ";
+/// So many such containers have a remark of their own.
+const MOST_NOT_STARTED: usize = 2;
+
+/// The remarks with a count in place of most containers that are not started.
+pub(super) fn condensed(remarks: Vec<String>) -> Vec<String> {
+    if remarks.iter().filter(|remark| remark.contains(NOT_STARTED)).count() <= MOST_NOT_STARTED + 1 {
+        return remarks;
+    }
+    let (mut containers, mut others): (Vec<_>, Vec<_>) = remarks.into_iter().partition(|remark| remark.contains(NOT_STARTED));
+    others.extend(containers.drain(..MOST_NOT_STARTED));
+    others.push(format!("{} more containers are not started; -v names them", containers.len()));
+    others
+}
+
 /// The remarks that are shown, and a line that counts the others.
 pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
     let is_shown = |remark: &&String| verbose || SUBSTITUTES.iter().any(|words| remark.contains(words));
@@ -27,4 +43,15 @@ pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
     let (others, what) = (remarks.len() - shown.len(), if shown.is_empty() { "remark" } else { "more remark" });
     shown.extend((others > 0).then(|| format!("{}; -v shows {}", plural(others, what), if others == 1 { "it" } else { "them" })));
     shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_containers_that_are_not_started_are_counted() {
+        let remarks = condensed((0..32).map(|number| format!("Pod a/b, container c{number}{NOT_STARTED}no image")).collect());
+        assert_eq!(remarks[2..], ["30 more containers are not started; -v names them"]);
+    }
 }

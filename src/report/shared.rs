@@ -7,6 +7,9 @@ use crate::{
 use serde::Serialize;
 use std::collections::HashMap;
 
+/// The number under which a report shows each finding, by the index of the finding.
+pub(super) type Numbers = HashMap<usize, usize>;
+
 /// One fault, with all its locations.
 #[derive(Debug, Serialize)]
 pub(super) struct Shared<'a> {
@@ -52,6 +55,21 @@ pub(super) fn group(findings: &[Reported]) -> Vec<Shared<'_>> {
     groups
 }
 
+/// The numbers in a report that has only these findings.
+pub(super) fn numbers(findings: &[Reported]) -> Numbers {
+    let mut numbers = Numbers::new();
+    for (position, fault) in group(findings).into_iter().enumerate() {
+        numbers.extend(fault.indices.into_iter().map(|index| (index, position + 1)));
+    }
+    numbers
+}
+
+/// The title, behind the number if the report shows the finding under one.
+pub(super) fn headline(reported: &Reported, number: Option<&usize>) -> String {
+    let title = reported.finding.title();
+    number.map(|number| format!("[{number}] ")).unwrap_or_default() + &title
+}
+
 /// A text names its subject as `Service shop/redis`, as `Service redis`, or as a key of the config file, and its file in a command.
 fn without_subject(reported: &Reported, text: &str) -> String {
     let subject = reported.subject();
@@ -62,8 +80,12 @@ fn without_subject(reported: &Reported, text: &str) -> String {
 }
 
 impl Shared<'_> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &Reported> {
+        std::iter::once(self.first).chain(self.also.iter().copied())
+    }
+
     pub(super) fn systems(&self) -> impl Iterator<Item = &String> {
-        [&self.first].into_iter().chain(&self.also).map(|reported| &reported.system)
+        self.all().map(|reported| &reported.system)
     }
 
     /// Each further location, by what distinguishes it from the first.

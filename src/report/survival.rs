@@ -2,7 +2,8 @@
 
 use super::{
     Run, Style,
-    diagnostic::{self, references},
+    diagnostic::references_to,
+    shared::Numbers,
     style::{Paint, harmless, plural, seconds, wrapped},
 };
 use crate::{
@@ -208,7 +209,7 @@ pub(super) fn not_run(run: &Run) -> Option<String> {
 }
 
 /// One line for all that happened to a Redis.
-fn summary(redis: &Survivals<'_>, findings: &[Reported], style: &Style) -> String {
+fn summary(redis: &Survivals<'_>, findings: &[Reported], numbers: &Numbers, style: &Style) -> String {
     let mut groups: Vec<(String, Paint, Vec<String>)> = Vec::new();
     for (event, result) in &redis.results {
         let (words, paint) = (outcome(result).1, paint(result.worst, result.standing));
@@ -229,22 +230,23 @@ fn summary(redis: &Survivals<'_>, findings: &[Reported], style: &Style) -> Strin
         };
         style.paint(*paint, format!("{words} at {events}"))
     };
-    let numbers: BTreeSet<usize> = redis.results.values().flat_map(|result| result.explained_by(findings)).collect();
-    let line = format!("{} {}", groups.iter().map(describe).collect::<Vec<_>>().join("; "), references(&Vec::from_iter(numbers)));
+    let indices: Vec<usize> = redis.results.values().flat_map(|result| result.explained_by(findings)).collect();
+    let line = format!("{} {}", groups.iter().map(describe).collect::<Vec<_>>().join("; "), references_to(&indices, numbers));
     let workers = redis.results.values().flat_map(|result| &result.details.workers);
     let worst = workers.filter(|result| result.listens.verdict().is_some()).max_by_key(|result| &result.listens);
     let worst = worst.map(|result| format!("; {}", in_its_words(redis, &harmless(&result.to_string())))).unwrap_or_default();
     format!("{} {}{worst}", harmless(&name(redis)), line.trim_end())
 }
 
-/// The table of each Redis, then the findings; empty where no survival was tried. Several deployments get one line each, unless `verbose`.
-pub(super) fn text(run: &Run, style: &Style, verbose: bool) -> String {
+/// The table of each Redis; empty where no survival was tried. Several deployments get one line each, unless `verbose`.
+pub(super) fn text(run: &Run, numbers: &Numbers, style: &Style, verbose: bool) -> String {
     let (findings, room, all) = (run.verdict.findings(), style.width.unwrap_or(WIDTH), run.verdict.survivals());
     let is_short = !verbose && all.iter().any(|redis| redis.system != all[0].system);
     let mut out = String::from(if is_short { "\n" } else { "" });
     let systems: BTreeSet<&str> = all.iter().filter(|_| is_short).map(|redis| redis.system).collect();
     for system in systems {
-        let lines: Vec<String> = all.iter().filter(|redis| redis.system == system).map(|redis| summary(redis, &findings, style)).collect();
+        let lines: Vec<String> =
+            all.iter().filter(|redis| redis.system == system).map(|redis| summary(redis, &findings, numbers, style)).collect();
         let _ = writeln!(out, "{}: {}", style.paint(Paint::Strong, harmless(system)), lines.join(" · "));
     }
     for redis in all.into_iter().filter(|_| !is_short) {
@@ -253,7 +255,7 @@ pub(super) fn text(run: &Run, style: &Style, verbose: bool) -> String {
         let width = rows.iter().map(|row| row.event.len()).filter(|width| *width <= EVENT).max().unwrap_or(EVENT);
         let next_line = format!("\n{:1$}", "", width + 4);
         for row in rows {
-            let aside = row.down.iter().map(|down| format!("· {down} ")).collect::<String>() + &references(&row.findings);
+            let aside = row.down.iter().map(|down| format!("· {down} ")).collect::<String>() + &references_to(&row.findings, numbers);
             let aside = aside.trim_end();
             let gap = if row.event.len() > width { next_line.as_str() } else { "  " };
             let fits = width + 5 + row.words.len() + Style::columns(aside) <= room;
@@ -269,8 +271,6 @@ pub(super) fn text(run: &Run, style: &Style, verbose: bool) -> String {
         }
     }
     out.extend(not_run(run).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, wrapped(&line, 0, room)))));
-    out.push_str(&diagnostic::all(&findings, style));
-    out.extend(diagnostic::hints(&run.verdict.hints()).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, line))));
     out
 }
 
@@ -321,16 +321,16 @@ mod tests {
 
     #[test]
     fn rows_are_narrow_and_refer_to_numbered_findings() {
-        let text = text(&run(), &Style::PLAIN, false);
+        let text = (FORMATS[0].render)(&run(), &Style::PLAIN);
         for expected in [
             "  pod deleted  DOES NOT RECOVER; keeps all 300 writes · down 0.41 s [1]\n",
             "  node lost    LOSES all 300 writes · down 0.41 s [2]\n",
             "    - loses the last 3 writes (12 ms), as asynchronous replication allows\n",
             "redis-0 is frozen: redis-1 took over, down 0.41 s, 3 writes lost",
             "Clients connected through the Sentinels.",
-            "[1] error[split-brain] StatefulSet shop/redis\n    Two masters stay.\n",
+            "[1] error[split-brain]: Two masters stay\n    StatefulSet shop/redis: Two masters stay.\n",
             "23 |         command: [démarrer]\n",
-            "    /data is an emptyDir\n      --> redis.yaml:23:9\n",
+            "    StatefulSet shop/redis: /data is an emptyDir\n      --> redis.yaml:23:9\n",
         ] {
             assert!(text.contains(expected), "{expected}{text}");
         }
@@ -354,6 +354,6 @@ mod tests {
         let dead =
             |&event| Survival { acknowledged: 0, down_ms: None, ..Survival::sample(event, Fate::NeverStarts, Some("no such option")) };
         let run = Run { verdict: Verdict::of_events(Event::ALL.iter().map(dead)), ..Run::sample() };
-        assert!(text(&run, &Style::PLAIN, false).contains("\n  every event  NEVER STARTS [1]\n\n"));
+        assert!((FORMATS[0].render)(&run, &Style::PLAIN).contains("\n  every event  NEVER STARTS [1]\n\n"));
     }
 }

@@ -1,23 +1,23 @@
-//! The final report for people: what to fix first, every guarantee in one line, and the verdict last.
+//! The final report for people: the counts, what to fix first, the guarantees, and the verdict last.
 
 use super::{
     Extras, Run, Style,
-    causes::{Reason, ids, reason_of, reasons, step_and_message, word},
+    causes::{Reason, reasons, sign, word},
     caveats, diagnostic,
-    problems::{self, Problem, Source, Urgency},
+    problem_list::{self, Detail},
+    problems::{self, Problem, Results, SHOWN_WHOLE, Urgency},
     remarks,
     style::{Paint, harmless, plural, seconds},
-    survival, violation,
+    survival,
 };
 use crate::{
-    manifest::Place,
     plan::spec::Coverage,
-    verdicts::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing},
+    verdicts::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing, sorted_ids},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 /// Most notes shown below a guarantee without `--verbose`; all of them are in the JSON report.
@@ -28,8 +28,8 @@ const WIDE: usize = 100;
 const PROMISE: usize = 76;
 /// Columns for a time: `12 min 05 s`.
 const TIME: usize = 10;
-/// The column at which the text of a named row begins.
-const ROW: usize = 14;
+/// A red report of more guarantees than this is abridged.
+const MANY_GUARANTEES: usize = 12;
 /// The sign of what is blocked by another fault, and its colour.
 pub(super) const BLOCKED: (&str, Paint) = ("⊘", Paint::Odd);
 /// The sign of what holds with a warning, and its colour.
@@ -42,46 +42,47 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
         ending(&mut out, run, style);
         return out;
     }
-    let mut guarantees = run.verdict.guarantees();
-    guarantees.retain(|guarantee| !survival::has_event_table(guarantee));
-    let findings = run.verdict.findings();
+    let results = Results::of(&run.verdict);
+    let guarantees = &results.guarantees;
+    let problems = results.problems();
+    let detail = detail(verbose, guarantees, &problems);
     let has_events = run.verdict.rows().next().is_some();
-    let (problems, below_events) = numbered(problems::to_fix(&run.verdict, &guarantees, &findings), has_events.then_some(findings.len()));
-    let common = if verbose { common_notes(&guarantees) } else { BTreeSet::new() };
+    let common = if verbose { common_notes(guarantees) } else { BTreeSet::new() };
 
+    totals(&mut out, run, guarantees, style);
     header(&mut out, run, style);
     if has_events {
-        out.push_str(&survival::text(run, style, verbose));
+        out.push_str(&survival::text(run, &problems::numbers(&problems), style, verbose));
     }
-    what_to_fix(&mut out, run, &problems[below_events..], style);
-    list_of_guarantees(&mut out, &guarantees, &problems, &common, verbose, style);
-    not_tested(&mut out, &guarantees, style);
+    out.push_str(&problem_list::text(run, &problems, detail, style));
+    if has_events {
+        out.extend(diagnostic::hints(&run.verdict.hints()).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, line))));
+    }
+    list_of_guarantees(&mut out, guarantees, &problems, &common, detail, style);
+    not_tested(&mut out, guarantees, style);
     out.push_str(&super::exemptions::text(&run.verdict.exemptions, style));
     list_of_caveats(&mut out, run, verbose, style);
-    list_of_remarks(&mut out, &all_remarks(run, common, coverage), verbose || !guarantees.is_empty(), style);
-    totals(&mut out, run, &guarantees, style);
+    list_of_remarks(&mut out, all_remarks(run, common, coverage), detail, guarantees, style);
+    out.push('\n');
     ending(&mut out, run, style);
     out
+}
+
+fn detail(verbose: bool, guarantees: &[Guarantee<'_>], problems: &[Problem<'_, '_>]) -> Detail {
+    let is_red = problems.iter().any(|problem| problem.urgency.is_error());
+    let is_long = guarantees.len() > MANY_GUARANTEES || problems.len() > SHOWN_WHOLE;
+    if verbose {
+        Detail::Verbose
+    } else if is_red && is_long {
+        Detail::Abridged
+    } else {
+        Detail::Usual
+    }
 }
 
 /// Whether nothing ran, and the last line says why.
 fn has_only_an_ending(run: &Run) -> bool {
     run.verdict.scenarios.is_empty() && (run.unmeasured.is_some() || run.verdict.shard.is_some())
-}
-
-/// Numbers the problems, and counts the first ones, which the tables of events print. Those tables number their findings themselves.
-fn numbered<'g, 'v>(problems: Vec<Problem<'g, 'v>>, findings_of_events: Option<usize>) -> (Vec<Numbered<'g, 'v>>, usize) {
-    let mut numbered = Vec::new();
-    let mut others = Vec::new();
-    for problem in problems {
-        match &problem.source {
-            Source::Finding(fault) if findings_of_events.is_some() => numbered.push((fault.indices[0], problem)),
-            _ => others.push(problem),
-        }
-    }
-    let below_events = numbered.len();
-    numbered.extend((findings_of_events.unwrap_or(0)..).zip(others));
-    (numbered, below_events)
 }
 
 fn header(out: &mut String, run: &Run, style: &Style) {
@@ -97,18 +98,26 @@ fn passed_checks(scenario: &ScenarioResult) -> impl Iterator<Item = String> {
 fn list_of_guarantees(
     out: &mut String,
     guarantees: &[Guarantee<'_>],
-    problems: &[Numbered<'_, '_>],
+    problems: &[Problem<'_, '_>],
     common: &BTreeSet<String>,
-    verbose: bool,
+    detail: Detail,
     style: &Style,
 ) {
+    let verbose = detail == Detail::Verbose;
+    let is_folded = |guarantee: &&Guarantee<'_>| {
+        detail == Detail::Abridged && guarantees.len() > MANY_GUARANTEES && guarantee.standing == Standing::Holds
+    };
     let columns = Columns::of(guarantees, problems, style);
     for document in documents(guarantees) {
         let title = format!("{} · {}", style.paint(Paint::Strong, document[0].system), style.paint(Paint::Strong, document[0].feature));
         let _ = writeln!(out, "\n{}", style.hanging("", &title));
         let (blocked, others): (Vec<_>, Vec<_>) = document.iter().partition(|guarantee| guarantee.is_blocked());
+        let (folded, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_folded);
         for guarantee in others {
             line(out, guarantee, problems, &columns, style);
+            if detail == Detail::Abridged {
+                continue;
+            }
             let shown = guarantee.scenarios.iter().copied().filter(|scenario| verbose || scenario.outcome.standing() > Standing::Undecided);
             let notes = packed(notes(shown, common, if verbose { usize::MAX } else { NOTES }), columns.room);
             let first_runs = guarantee.scenarios.iter().copied().filter(|scenario| verbose && scenario.repetition == 1);
@@ -116,12 +125,32 @@ fn list_of_guarantees(
                 let _ = writeln!(out, "{}", style.hanging(&" ".repeat(columns.before), &style.paint(Paint::Quiet, note)));
             }
         }
+        shared_lines(out, &folded, problems, style);
         if !blocked.is_empty() {
-            let ids: Vec<&str> = blocked.iter().map(|guarantee| guarantee.id.as_str()).collect();
-            let errors = problems.iter().filter(|(_, problem)| problem.urgency != Urgency::Warning);
+            let ids = sorted_ids(&blocked);
+            let errors = problems.iter().filter(|problem| problem.urgency != Urgency::Warning);
             let text = format!("blocked by {}: {}", references(&blocked, errors), ids.join(", "));
             let _ = writeln!(out, "{}", style.hanging(&format!("  {} ", style.paint(BLOCKED.1, BLOCKED.0)), &text));
         }
+    }
+}
+
+/// Guarantees that hold share a line if the same is to be said of them.
+fn shared_lines(out: &mut String, holding: &[&Guarantee<'_>], problems: &[Problem<'_, '_>], style: &Style) {
+    let mut lines: Vec<(String, Vec<&Guarantee<'_>>)> = Vec::new();
+    for &guarantee in holding {
+        let words = format!("{} {}", limits(guarantee).join(", "), references(&[guarantee], problems));
+        match lines.iter_mut().find(|(known, _)| *known == words) {
+            Some((_, alike)) => alike.push(guarantee),
+            None => lines.push((words, vec![guarantee])),
+        }
+    }
+    for (words, alike) in lines {
+        let (sign, paint) = if alike.iter().any(|guarantee| guarantee.warns()) { WARNING } else { sign(Standing::Holds) };
+        let verb = if alike.len() == 1 { "holds" } else { "hold" };
+        let limits = if words.trim().is_empty() { String::new() } else { format!(": {}", harmless(words.trim())) };
+        let text = format!("{} {verb}{limits}", style.paint(Paint::Strong, sorted_ids(&alike).join(", ")));
+        let _ = writeln!(out, "{}", style.hanging(&format!("  {} ", style.paint(paint, sign)), &text));
     }
 }
 
@@ -140,7 +169,7 @@ fn list_of_caveats(out: &mut String, run: &Run, verbose: bool, style: &Style) {
     for (title, lines) in caveats::sections(&all).chain(caveats::other_records(&all).filter(|_| verbose)) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
         for (guarantees, text) in lines {
-            let ids: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.id.as_str()).collect();
+            let ids = sorted_ids(&guarantees);
             let _ = writeln!(out, "  {}", style.wrap(&format!("{}: {}", style.paint(Paint::Strong, ids.join(", ")), one_line(text)), 2, 4));
         }
     }
@@ -151,8 +180,12 @@ fn all_remarks(run: &Run, common_notes: BTreeSet<String>, coverage: &[Coverage])
     of_run.chain(common_notes).chain(super::coverage::remarks(coverage)).collect()
 }
 
-fn list_of_remarks(out: &mut String, remarks: &[String], shows_all: bool, style: &Style) {
-    let remarks = remarks::short(remarks, shows_all);
+fn list_of_remarks(out: &mut String, all: Vec<String>, detail: Detail, guarantees: &[Guarantee<'_>], style: &Style) {
+    let remarks = match detail {
+        Detail::Verbose => all,
+        Detail::Usual if !guarantees.is_empty() => remarks::condensed(all),
+        Detail::Usual | Detail::Abridged => remarks::short(&all, false),
+    };
     if !remarks.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
         for remark in remarks {
@@ -163,7 +196,7 @@ fn list_of_remarks(out: &mut String, remarks: &[String], shows_all: bool, style:
 
 fn totals(out: &mut String, run: &Run, guarantees: &[Guarantee<'_>], style: &Style) {
     match survival::counts(run).filter(|_| guarantees.is_empty()) {
-        Some(counts) => drop(writeln!(out, "\n{}", style.wrap(&counts, 0, 2))),
+        Some(counts) => drop(writeln!(out, "{}", style.wrap(&counts, 0, 2))),
         None => counted(out, run, style),
     }
 }
@@ -173,50 +206,10 @@ pub(super) fn documents<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterato
     guarantees.chunk_by(|one, other| (one.system, one.feature) == (other.system, other.feature))
 }
 
-/// A problem with the index by which the lines of guarantees refer to it.
-type Numbered<'g, 'v> = (usize, Problem<'g, 'v>);
-
-/// Every problem in full, the most urgent first.
-fn what_to_fix(out: &mut String, run: &Run, problems: &[Numbered<'_, '_>], style: &Style) {
-    if problems.is_empty() {
-        return;
-    }
-    let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "What to fix first"));
-    let has_several_systems = run.verdict.scenarios.iter().any(|scenario| scenario.system != run.verdict.scenarios[0].system);
-    for (index, problem) in problems {
-        let heading = |standing, title: &str| {
-            let (sign, paint) = sign(standing);
-            format!("{} {}", diagnostic::references(&[*index]), style.wrap(&format!("{} {title}", style.paint(paint, sign)), 5, 4))
-        };
-        let named: Vec<&str> = match &problem.source {
-            Source::Failure(reason) => {
-                let _ = writeln!(out, "\n{}", heading(reason.standing, &title(reason, style)));
-                details(out, run, reason, style);
-                reason.guarantees.iter().chain(&reason.blocked).map(|guarantee| guarantee.id.as_str()).collect()
-            }
-            Source::Crash(scenario) => {
-                let _ = writeln!(out, "\n{}", heading(Standing::Violated, &harmless(reason_of(scenario))));
-                for (name, text) in rows(run, scenario).iter().filter(|(name, _)| matches!(*name, "log" | "manifest")) {
-                    row(out, name, text, style);
-                }
-                Vec::new()
-            }
-            Source::Finding(fault) => {
-                out.push_str(&diagnostic::text(&[*index], fault, has_several_systems, style));
-                vec![fault.first.finding.id.as_str()]
-            }
-        };
-        let others: Vec<_> = problem.affected.iter().copied().filter(|guarantee| !named.contains(&guarantee.id.as_str())).collect();
-        if !others.is_empty() {
-            row(out, "affects", &ids(&others), style);
-        }
-    }
-}
-
 /// The numbers of the problems that affect any of these guarantees: `[1] [3]`.
-fn references<'p, 'g: 'p, 'v: 'g>(guarantees: &[&Guarantee<'_>], problems: impl IntoIterator<Item = &'p Numbered<'g, 'v>>) -> String {
-    let own = problems.into_iter().filter(|(_, problem)| guarantees.iter().any(|guarantee| problem.affects(guarantee)));
-    diagnostic::references(&own.map(|(index, _)| *index).collect::<Vec<_>>())
+fn references<'p, 'g: 'p, 'v: 'g>(guarantees: &[&Guarantee<'_>], problems: impl IntoIterator<Item = &'p Problem<'g, 'v>>) -> String {
+    let own = problems.into_iter().filter(|problem| guarantees.iter().any(|guarantee| problem.affects(guarantee)));
+    diagnostic::references(own.map(|problem| problem.number))
 }
 
 /// Where the columns of the list stand.
@@ -231,7 +224,7 @@ struct Columns {
 }
 
 impl Columns {
-    fn of(guarantees: &[Guarantee<'_>], problems: &[Numbered<'_, '_>], style: &Style) -> Self {
+    fn of(guarantees: &[Guarantee<'_>], problems: &[Problem<'_, '_>], style: &Style) -> Self {
         let id = guarantees.iter().map(|guarantee| guarantee.id.chars().count()).max().unwrap_or(0);
         let promise = guarantees.iter().map(|guarantee| Style::columns(guarantee.promise)).max().unwrap_or(0);
         let words = guarantees.iter().map(|guarantee| Style::columns(&words_and_references(guarantee, problems))).max().unwrap_or(0);
@@ -263,20 +256,8 @@ fn one_line(text: &str) -> String {
     harmless(text).replace('\n', " ")
 }
 
-/// The sign of a standing, and the colour of the sign.
-pub(super) fn sign(standing: Standing) -> (&'static str, Paint) {
-    match standing {
-        Standing::Holds => ("✓", Paint::Good),
-        Standing::HoldsInPart => ("◐", Paint::Odd),
-        Standing::NotProven => ("–", Paint::Odd),
-        Standing::Undecided => ("?", Paint::Odd),
-        Standing::Broken => ("!", Paint::Bad),
-        Standing::Violated => ("✗", Paint::Bad),
-    }
-}
-
 /// One guarantee in one line: sign, id, promise, the time of its longest scenario, and what there is to say.
-fn line(out: &mut String, guarantee: &Guarantee<'_>, problems: &[Numbered<'_, '_>], columns: &Columns, style: &Style) {
+fn line(out: &mut String, guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>], columns: &Columns, style: &Style) {
     let (sign, paint) = if guarantee.warns() { WARNING } else { sign(guarantee.standing) };
     let id = style.paint(Paint::Strong, format!("{:id$}", guarantee.id, id = columns.id));
     let (start, promise) = (format!("  {} {id}  ", style.paint(paint, sign)), harmless(guarantee.promise));
@@ -308,7 +289,7 @@ fn line(out: &mut String, guarantee: &Guarantee<'_>, problems: &[Numbered<'_, '_
     };
 }
 
-fn words_and_references(guarantee: &Guarantee<'_>, problems: &[Numbered<'_, '_>]) -> String {
+fn words_and_references(guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>]) -> String {
     format!("{} {}", harmless(&words(guarantee)), references(&[guarantee], problems)).trim().to_owned()
 }
 
@@ -320,10 +301,15 @@ pub(super) fn words(guarantee: &Guarantee<'_>) -> String {
     };
     let word = if guarantee.is_blocked() { "blocked" } else { word(guarantee.standing) };
     let word = (guarantee.standing != Standing::Holds).then(|| word.to_owned());
+    scenarios.into_iter().chain(word).chain(limits(guarantee)).collect::<Vec<_>>().join(", ")
+}
+
+/// What limits the tick of a guarantee.
+fn limits(guarantee: &Guarantee<'_>) -> Vec<String> {
     // A repaired error is no warning of this guarantee: a qualifier names the copy.
     let is_only_repaired = guarantee.scenarios.iter().flat_map(|scenario| &scenario.findings).all(|finding| finding.repaired_in_copy);
     let caveat = (guarantee.warns() && !is_only_repaired).then(|| "warning".to_owned());
-    scenarios.into_iter().chain(word).chain(guarantee.qualifiers()).chain(caveat).collect::<Vec<_>>().join(", ")
+    guarantee.qualifiers().into_iter().chain(caveat).collect()
 }
 
 /// At most so many notes of these scenarios, without those that the report has elsewhere.
@@ -358,88 +344,6 @@ fn packed(all: Vec<String>, room: usize) -> Vec<String> {
     lines
 }
 
-/// Whether the reason violates one guarantee, whose promise is then its title.
-fn is_alone(reason: &Reason<'_, '_>) -> bool {
-    reason.guarantees.len() == 1 && !reason.scenario.is_blocked()
-}
-
-fn title(reason: &Reason<'_, '_>, style: &Style) -> String {
-    if is_alone(reason) {
-        return format!("{}  {}", style.paint(Paint::Strong, reason.ids()), harmless(reason.guarantees[0].promise));
-    }
-    reason.headline().trim_end().replace('\n', "\n    ")
-}
-
-/// Everything that a reader needs about what did not hold for one reason.
-fn details(out: &mut String, run: &Run, reason: &Reason<'_, '_>, style: &Style) {
-    let (scenario, guarantee, is_alone) = (reason.scenario, reason.guarantees[0], is_alone(reason));
-    let mut row = |name: &str, text: &str| row(out, name, text, style);
-    if is_alone {
-        row("scenario", &format!("{}{}", scenario.scenario, repeated(guarantee, scenario)));
-        row("", &Place { file: PathBuf::from(nearby(&scenario.place.file)).into(), ..scenario.place.clone() }.to_string());
-        let others = guarantee.scenarios.iter().filter(|other| other.scenario != scenario.scenario && reason.is_of(other));
-        for name in others.map(|other| other.scenario.as_str()).collect::<BTreeSet<_>>() {
-            row("also", name);
-        }
-    } else {
-        for guarantee in &reason.guarantees {
-            if let Some(citation) = guarantee.scenarios.iter().find_map(|scenario| scenario.citation()) {
-                row("document", &format!("{}: {citation}", guarantee.id));
-            }
-        }
-    }
-    // What several have in common stands in the title.
-    for (name, text) in
-        rows(run, scenario).iter().filter(|(name, _)| is_alone || !matches!(*name, "document" | "seen" | "step" | "because"))
-    {
-        row(name, text);
-    }
-    if !reason.blocked.is_empty() {
-        row("blocks", &ids(&reason.blocked));
-    }
-}
-
-fn row(out: &mut String, name: &str, text: &str, style: &Style) {
-    let (start, text) = (format!("    {}  ", style.paint(Paint::Quiet, format!("{name:8}"))), harmless(text));
-    let line = match (name, style.width) {
-        // YAML must keep its lines.
-        ("values", _) => Style::PLAIN.hanging(&start, &text),
-        ("again", Some(width)) => Style::PLAIN.hanging(&start, &continued(&text, width.saturating_sub(ROW))),
-        _ => style.hanging(&start, &text),
-    };
-    let _ = writeln!(out, "{line}");
-}
-
-/// A command in lines of at most `room` columns, which a shell joins again.
-fn continued(command: &str, room: usize) -> String {
-    let Some(words) = shlex::split(command).filter(|_| Style::columns(command) > room) else { return command.to_owned() };
-    let mut lines: Vec<String> = Vec::new();
-    // A flag stays with its value if both fit.
-    let fits = |flag: &str, value: &str| Style::columns(&shell_words([flag, value].into_iter())) + 2 <= room;
-    for group in words.chunk_by(|flag, value| flag.starts_with("--") && !value.starts_with("--") && fits(flag, value)) {
-        let group = shell_words(group.iter().map(String::as_str));
-        match lines.last_mut() {
-            Some(last) if Style::columns(last) + 1 + Style::columns(&group) + 2 <= room => last.extend([" ", group.as_str()]),
-            _ => lines.push(group),
-        }
-    }
-    lines.join(" \\\n")
-}
-
-/// What there is to know of a scenario that did not hold, each with its name.
-pub(super) fn rows(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
-    let mut rows = violation::rows(scenario);
-    rows.extend(scenario.evidence.iter().map(|evidence| ("evidence", nearby(evidence))));
-    rows.push(("again", again(run, scenario)));
-    rows
-}
-
-/// The command line that tries it again.
-fn again(run: &Run, scenario: &ScenarioResult) -> String {
-    let chosen = run.chosen_by.iter().map(String::as_str);
-    command_line(["verify", &scenario.system].into_iter().chain(chosen).chain(["--guarantee", &scenario.guarantee]))
-}
-
 /// This program with these arguments, quoted for a shell.
 pub(crate) fn command_line<'a>(arguments: impl Iterator<Item = &'a str>) -> String {
     format!("redis-conformance {}", shell_words(arguments))
@@ -450,18 +354,6 @@ pub(crate) fn shell_words<'a>(arguments: impl Iterator<Item = &'a str>) -> Strin
     // Only a word with a NUL byte cannot be quoted, and no command line has one.
     let quoted: Vec<_> = arguments.map(|word| shlex::try_quote(word).unwrap_or(word.into())).collect();
     quoted.join(" ")
-}
-
-/// How many of a scenario's repetitions ended in the same way, where there are several.
-pub(super) fn repeated(guarantee: &Guarantee<'_>, scenario: &ScenarioResult) -> String {
-    let all = || guarantee.scenarios.iter().filter(|other| other.scenario == scenario.scenario);
-    let (repetitions, step) = (all().count(), step_and_message(&scenario.outcome).0);
-    if repetitions < 2 {
-        return String::new();
-    }
-    let standing = scenario.outcome.standing();
-    let same = all().filter(|other| other.outcome.standing() == standing && step_and_message(&other.outcome).0 == step).count();
-    format!(" ({same} of {repetitions} repetitions)")
 }
 
 /// What could not be tried, each reason once: what the target cannot do and how to get it, or what the manifests do not contain.
@@ -510,7 +402,7 @@ fn counted(out: &mut String, run: &Run, style: &Style) {
     let parts = if parts.is_empty() { String::new() } else { format!(": {}", parts.join(", ")) };
     let line =
         format!("{}{parts} · {} in {}", plural(counts.guarantees, "guarantee"), plural(counts.scenarios, "scenario"), seconds(run.took));
-    let _ = writeln!(out, "\n{}", style.wrap(&line, 0, 2));
+    let _ = writeln!(out, "{}", style.wrap(&line, 0, 2));
 }
 
 fn ending(out: &mut String, run: &Run, style: &Style) {
@@ -546,7 +438,10 @@ pub fn nearby(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdicts::{Qualifier, Verdict, finding::Finding};
+    use crate::{
+        manifest::Place,
+        verdicts::{Qualifier, Verdict, finding::Finding},
+    };
 
     fn report(width: Option<usize>) -> String {
         let long = "the Service leads to a replica, which refuses writes; ".repeat(3);
@@ -575,6 +470,42 @@ mod tests {
         assert!(positions.is_sorted(), "{report}");
     }
 
+    /// Seven violations at as many lines, eight ticks and a test that failed itself, in the reverse order of their ids.
+    fn long_run() -> Run {
+        let mut scenarios =
+            vec![ScenarioResult::sample("A-16", Outcome::Broken { step: String::new(), message: "no port is free".into() })];
+        scenarios.extend((8..=15).rev().map(|id| ScenarioResult::sample(&format!("A-{id}"), Outcome::Passed)));
+        for line in (1..=7).rev() {
+            let failed = Outcome::Failed { step: "Then it holds".into(), message: format!("probe {line} fails: detail {line}") };
+            let manifests = vec![Place { line, ..Place::of_file("a.yaml") }];
+            scenarios.push(ScenarioResult { manifests, ..ScenarioResult::sample(&format!("A-{line}"), failed) });
+        }
+        Run { verdict: Verdict { scenarios, ..Verdict::default() }, ..Run::sample() }
+    }
+
+    #[test]
+    fn a_long_report_begins_with_its_counts_and_has_five_problems_whole() {
+        let report = render(&long_run(), &Style::PLAIN, Extras::default());
+        assert!(report.starts_with("16 guarantees: 8 hold, 7 violated, 1 with no verdict"), "{report}");
+        for part in ["detail 5", "\n[6] ✗ A-6  probe 6 fails · a.yaml:6\n[7]", "What could not be tested\n[8] !", "✓ A-8, A-9, A-10, "]
+        {
+            assert!(report.contains(part), "no {part:?} in {report}");
+        }
+        assert!(!report.contains("detail 6"), "{report}");
+        assert!(render(&long_run(), &Style::PLAIN, Extras { verbose: true, ..Extras::default() }).contains("detail 7"));
+    }
+
+    #[rstest::rstest]
+    #[case("junit", "message=\"[6] probe 6 fails\"")]
+    #[case("github", "line=6,title=[6] probe 6 fails (A-6)::")]
+    #[case("gitlab", "[6] probe 6 fails")]
+    #[case("sarif", "[6] probe 6 fails")]
+    #[case("html", ">6</span>\n<h3>probe 6 fails</h3>")]
+    fn each_format_has_the_number_and_the_title_of_the_terminal(#[case] format: &str, #[case] expected: &str) {
+        let report = (crate::report::Format::named(format).expect("a format").render)(&long_run(), &Style::PLAIN);
+        assert!(report.contains(expected), "{report}");
+    }
+
     #[test]
     fn a_narrow_report_has_every_word_of_a_wide_one() {
         let words = |report: &str| report.split_whitespace().filter(|word| !["·", "\\"].contains(word)).collect::<Vec<_>>().join(" ");
@@ -583,13 +514,5 @@ mod tests {
             assert!(narrow.lines().all(|line| Style::columns(line) <= width), "{narrow}");
             assert_eq!(words(&narrow), words(&report(None)));
         }
-    }
-
-    #[test]
-    fn a_shell_reads_a_continued_command_as_the_whole_one() {
-        let command = "redis-conformance verify shop --manifests 'my shop/k8s' --guarantee A-1";
-        let lines = continued(command, 40);
-        assert_eq!(lines, "redis-conformance verify shop \\\n--manifests 'my shop/k8s' \\\n--guarantee A-1");
-        assert_eq!(shlex::split(&lines), shlex::split(command));
     }
 }

@@ -2,10 +2,10 @@
 
 use super::{
     Event, Screen, Style,
+    causes::sign,
     demo::conclusion,
     pulls::Pulls,
     style::{Paint, harmless, plural, seconds},
-    terminal::sign,
 };
 use crate::verdicts::{History, Outcome, ScenarioResult, history::EventKind};
 use std::{collections::BTreeMap, time::Instant};

@@ -44,7 +44,7 @@ pub(super) fn step_lines(scenario: &ScenarioResult) -> impl Iterator<Item = Stri
 }
 
 /// A line without the middle of a long reply. Errors end with their reason.
-fn shortened(line: &str) -> String {
+pub(super) fn shortened(line: &str) -> String {
     let (mut starts, is_long) = (line.char_indices().map(|(at, _)| at), line.chars().count() > LONGEST_LINE);
     match starts.nth(KEPT).zip(starts.nth_back(KEPT)).filter(|_| is_long) {
         Some((head, tail)) => format!("{} … (whole text in the evidence) … {}", &line[..head], &line[tail..]),

@@ -13,6 +13,7 @@ use crate::{
 
 const SWITCHED_OFF: Rule = Rule {
     id: "client-switched-off",
+    title: "An application has its use of Redis switched off",
     category: Category::Client,
     explanation: "An application has the address of a Redis and a switch that keeps it from connecting. No other client in the \
         manifests reaches that Redis.",
@@ -22,6 +23,7 @@ const SWITCHED_OFF: Rule = Rule {
 };
 const URL_INVALID: Rule = Rule {
     id: "client-url-invalid",
+    title: "An application has an invalid Redis URL",
     category: Category::Client,
     explanation: "Most client libraries refuse such a URL, or take a part of the password for the host.",
     fix: "Write `redis://user:password@host:port/database`, with the password percent-encoded.",
@@ -30,6 +32,7 @@ const URL_INVALID: Rule = Rule {
 };
 pub(super) const HOST_NOT_FOUND: Rule = Rule {
     id: "client-host-not-found",
+    title: "An application's address leads to no Redis",
     category: Category::Client,
     explanation: "The host of an application leads to no Redis. It is a warning if other applications reach the Redis of these \
         manifests, because the Service may be deployed from elsewhere.",
@@ -39,6 +42,7 @@ pub(super) const HOST_NOT_FOUND: Rule = Rule {
 };
 const WRONG_PORT: Rule = Rule {
     id: "client-wrong-port",
+    title: "An application connects to the wrong port",
     category: Category::Client,
     explanation: "An application connects to the port of the Service. In Docker Compose it connects to the port of the container, not \
         to the published one.",
@@ -48,6 +52,7 @@ const WRONG_PORT: Rule = Rule {
 };
 const TLS_MISMATCH: Rule = Rule {
     id: "client-tls-mismatch",
+    title: "An application and Redis disagree about TLS",
     category: Category::Client,
     explanation: "A port of Redis speaks either TLS or plain text.",
     fix: "Use `rediss://` for the `tls-port` of Redis, and `redis://` for its `port`.",
@@ -56,6 +61,7 @@ const TLS_MISMATCH: Rule = Rule {
 };
 const BLOCKED: Rule = Rule {
     id: "client-blocked",
+    title: "The network keeps an application from Redis",
     category: Category::Client,
     explanation: "A NetworkPolicy drops what it does not admit. In Docker Compose, services reach each other only on a common network.",
     fix: "Admit the application in the policy, or put both services on one network.",
@@ -67,6 +73,7 @@ const BLOCKED: Rule = Rule {
 };
 const CANNOT_LOG_IN: Rule = Rule {
     id: "client-cannot-log-in",
+    title: "An application cannot log in to Redis",
     category: Category::Client,
     explanation: "Redis answers the application with `NOAUTH` or `WRONGPASS`.",
     fix: "Give the application the user and password of Redis, from the same Secret or variable.",
@@ -78,6 +85,7 @@ const CANNOT_LOG_IN: Rule = Rule {
 };
 const WRONG_DATABASE: Rule = Rule {
     id: "client-wrong-database",
+    title: "An application selects a database that does not exist",
     category: Category::Client,
     explanation: "Redis has the databases 0 to 15, unless `databases` sets another number. A Redis Cluster has only database 0.",
     fix: "Give the application a database that Redis has, or raise `databases`.",
@@ -86,6 +94,7 @@ const WRONG_DATABASE: Rule = Rule {
 };
 const ACL_USER_LOST: Rule = Rule {
     id: "acl-user-lost",
+    title: "An ACL user exists only in the running process",
     explanation: "`ACL SETUSER` changes only the running process. Neither the append-only file nor a snapshot holds users, and \
         replicas do not get them.",
     fix: "Define the user in the config file. Or set `aclfile` to a file on the volume, and run `ACL SAVE` on every Redis.",
@@ -97,6 +106,7 @@ const ACL_USER_LOST: Rule = Rule {
 };
 const REACHES_REPLICA: Rule = Rule {
     id: "client-reaches-replica",
+    title: "An application can reach a replica, which refuses writes",
     category: Category::Client,
     explanation: "A replica answers writes with `READONLY`. After a failover the old master is a replica, so its name is no address \
         for writing.",

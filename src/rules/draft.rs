@@ -31,6 +31,7 @@ impl Draft {
         let advice = explanation.fix.unwrap_or_else(|| rule.fix.to_owned());
         let fix = Fix { kind: explanation.fix_kind, ..Fix::advice(advice, !explanation.endangers_data) };
         let finding = Finding {
+            title: Some(rule.title.to_owned()),
             basis: if explanation.predicted { Basis::Predicted } else { Basis::Observed },
             events: explanation.event.into_iter().collect(),
             evidence: explanation.evidence,

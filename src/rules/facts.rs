@@ -56,7 +56,7 @@ impl<'a> Facts<'a> {
 
     /// Puts a finding about a Compose service into the words of Compose.
     pub(super) fn reword(&self, finding: &mut Finding) {
-        let texts = [&mut finding.text].into_iter().chain(finding.fix.as_mut().map(|fix| &mut fix.text));
+        let texts = [&mut finding.text].into_iter().chain(&mut finding.title).chain(finding.fix.as_mut().map(|fix| &mut fix.text));
         if self.is_compose(&self.redis.server) {
             let names = Names::of(self.set.all);
             texts.for_each(|text| *text = in_compose_words(&names.restore(text)));

@@ -60,6 +60,8 @@ pub(crate) use workers::of_worker;
 struct Rule {
     /// Stable across releases.
     id: &'static str,
+    /// The headline of its findings. It is true of each of them, whether observed or predicted.
+    title: &'static str,
     category: Category,
     explanation: &'static str,
     /// The usual fix. An [`Explanation`] may have a more exact one.
@@ -94,6 +96,7 @@ impl Rule {
     /// Reports the symptoms that no rule confirms. Other rules take its empty checks as defaults.
     const UNKNOWN: Self = Self {
         id: rule_ids::CAUSE_UNKNOWN,
+        title: "Something went wrong, and no rule knows why",
         category: Category::General,
         explanation: "Something went wrong and no rule found its evidence. The finding lists what was seen.",
         fix: "",
@@ -285,6 +288,12 @@ pub(crate) fn category(id: &str) -> Category {
 /// Makes a finding one about manifests that the API server refuses, as `check` reports it.
 pub(crate) fn blame_refusal(finding: &mut Finding) {
     start::RULE.id.clone_into(&mut finding.id);
+    finding.title = title(&finding.id);
+}
+
+/// The title of the rule with this id.
+pub(crate) fn title(id: &str) -> Option<String> {
+    Rule::with_id(id).map(|rule| rule.title.to_owned())
 }
 
 /// Whether the manifests alone can show this rule's cause.

@@ -15,6 +15,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: WORKLOAD_NOT_RESTARTED,
+    title: "The change does not restart a workload that it affects",
     explanation: "A container reads its variables once, at its start. A changed Secret or ConfigMap restarts no pod, so a new \
         setting has no effect, and Redis and its clients can end up with different passwords. \
         A chart makes a new random password at each upgrade, unless it looks the old one up.",

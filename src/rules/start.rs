@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 
 pub(super) const RULE: Rule = Rule {
     id: rule_ids::MANIFESTS_DO_NOT_START,
+    title: "The files cannot be deployed as they are",
     category: Category::Start,
     explanation: "Nothing could run: the YAML is invalid, or the API server refuses an object. The finding quotes the error.",
     check,

@@ -13,6 +13,14 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 #[test]
+fn each_rule_has_a_title_of_its_own() {
+    let mut titles = BTreeSet::new();
+    for rule in Rule::all() {
+        assert!(crate::verdicts::title::is_title(rule.title) && titles.insert(rule.title), "{}: {}", rule.id, rule.title);
+    }
+}
+
+#[test]
 fn the_page_of_rules_is_current() {
     let ids = manual::ids();
     assert!(ids.windows(2).all(|pair| pair[0] != pair[1]));

@@ -14,18 +14,21 @@ use crate::{
 
 const STUCK: Rule = Rule {
     id: "worker-never-listens-again",
+    title: "A worker does not listen again after a fault",
     explanation: "A workload was blocked or subscribed before a fault, and is not so again although Redis is healthy. It takes no jobs or messages until it is restarted.",
     fix: "Update its queue library, and let it reconnect and subscribe without a limit. Or let it exit when it loses Redis.",
     ..Rule::UNKNOWN
 };
 const HALF_OPEN: Rule = Rule {
     id: "worker-waits-on-dead-connection",
+    title: "A worker keeps waiting on a dead connection",
     explanation: "A lost node closes no connection. A worker without a read timeout or a short TCP keepalive keeps waiting for the old Redis.",
     fix: "Give its client a TCP keepalive of a few seconds (Celery: `socket_keepalive` and its options), or a read timeout above its blocking time (ioredis: `socketTimeout`).",
     ..Rule::UNKNOWN
 };
 const UNTESTED: Rule = Rule {
     id: rule_ids::WORKER_NOT_TESTED,
+    title: "A worker could not be tested",
     explanation: "Only a worker that runs, is idle, and blocks or subscribes can be tested. Redis must show its connections in `CLIENT LIST`.",
     fix: "Remove that cause, or name the other workers: `--run-applications=NAME`. A feature can test this one with a real job.",
     ..Rule::UNKNOWN

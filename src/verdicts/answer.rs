@@ -78,7 +78,9 @@ impl Verdict {
     pub(crate) fn cite(&mut self, coverage: &Coverage) {
         for scenario in self.scenarios.iter_mut().filter(|scenario| scenario.system == coverage.system) {
             for finding in scenario.findings.iter_mut().filter(|finding| finding.citation.is_some()) {
-                finding.citation = coverage.citations.get(&scenario.guarantee).cloned().map(Box::new);
+                let added_by_us = finding.citation.as_ref().is_some_and(|citation| citation.added_by_us);
+                let located = coverage.citations.get(&scenario.guarantee).cloned();
+                finding.citation = located.map(|citation| Box::new(Citation { added_by_us, ..citation }));
             }
             for Mismatch { id, text, place, fix } in coverage.mismatches.get(&scenario.guarantee).into_iter().flatten() {
                 let warning = Finding::warning(id, scenario.guarantee.clone(), text.clone(), Some(place.clone()));

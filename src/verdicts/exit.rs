@@ -3,6 +3,7 @@
 use super::{
     Fate, Guarantee, Mutation, Outcome, Standing, Verdict,
     finding::Severity,
+    id_order, sorted_ids,
     survival::{self, Survival},
 };
 use serde::Serialize;
@@ -152,17 +153,22 @@ impl Verdict {
         if counts.holds == 0 {
             return Ending::new(Exit::Undecided, format!("not tested: {}", self.named(Standing::NotProven)));
         }
-        let verb = if counts.holds == 1 { "holds" } else { "hold" };
+        let whole = counts.holds - counts.in_part;
+        let verb = if whole == 1 { "holds" } else { "hold" };
         if counts.gaps() == 0 {
             let all = if counts.holds == 1 { "the one guarantee".into() } else { format!("all {} guarantees", counts.holds) };
             return Ending::new(Exit::Conformant, format!("{all} {verb}"));
         }
-        let gaps = self.gaps();
         if strict {
-            return Ending::new(Exit::Undecided, format!("not tested: {gaps}; --strict requires all"));
+            return Ending::new(Exit::Undecided, format!("not tested: {}; --strict requires all", self.gaps()));
         }
-        let of = plural(counts.guarantees, "guarantee");
-        Ending::new(Exit::Conformant, format!("{} of {of} {verb}; not tested: {gaps}", counts.holds))
+        let mut parts = vec![match whole {
+            0 => "nothing is violated".to_owned(),
+            _ => format!("{whole} of {} guarantees {verb}", counts.guarantees),
+        }];
+        parts.extend((counts.in_part > 0).then(|| format!("tested in part: {}", self.named(Standing::HoldsInPart))));
+        parts.extend((counts.not_proven > 0).then(|| format!("not tested: {}", self.named(Standing::NotProven))));
+        Ending::new(Exit::Conformant, parts.join("; "))
     }
 
     /// What is violated and what is blocked, in one sentence; `None` if the run found no fault.
@@ -291,7 +297,9 @@ impl Verdict {
 
     /// Ids of the guarantees of which at least one scenario is not proven here.
     fn gaps(&self) -> String {
-        let gaps = self.guarantees().into_iter().filter_map(|guarantee| match guarantee.standing {
+        let mut guarantees = self.guarantees();
+        guarantees.sort_by_cached_key(|guarantee| id_order(&guarantee.id));
+        let gaps = guarantees.into_iter().filter_map(|guarantee| match guarantee.standing {
             Standing::NotProven | Standing::Undecided => Some(guarantee.id),
             Standing::HoldsInPart => Some(format!("{} in part", guarantee.id)),
             _ => None,
@@ -346,7 +354,8 @@ impl Mutation {
 
 /// `HA-2, HA-3`.
 fn ids<'v>(guarantees: impl IntoIterator<Item = Guarantee<'v>>) -> String {
-    guarantees.into_iter().map(|guarantee| guarantee.id).collect::<Vec<_>>().join(", ")
+    let guarantees = Vec::from_iter(guarantees);
+    sorted_ids(&Vec::from_iter(&guarantees)).join(", ")
 }
 
 fn plural(number: usize, word: &str) -> String {
@@ -417,7 +426,9 @@ mod tests {
         let ending = verdict(&[("A-1", PASSED), ("A-2", failed()), ("A-3", failed())]).exit(false);
         assert_eq!(ending.reason, "2 of 3 guarantees are violated: A-2, A-3");
         let ending = verdict(&[("A-1", PASSED), ("A-1", unsupported()), ("A-2", unsupported())]).exit(false);
-        assert_eq!(ending.reason, "1 of 2 guarantees holds; not tested: A-1 in part, A-2");
+        assert_eq!(ending.reason, "nothing is violated; tested in part: A-1; not tested: A-2");
+        let ending = verdict(&[("A-10", unsupported()), ("A-9", unsupported()), ("A-1", PASSED)]).exit(false);
+        assert_eq!(ending.reason, "1 of 3 guarantees holds; not tested: A-9, A-10");
     }
 
     fn killed() -> Fate {

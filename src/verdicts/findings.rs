@@ -22,7 +22,7 @@ pub(crate) const SURVIVAL: &str = "survival";
 #[non_exhaustive]
 pub struct Reported {
     /// The finding, merged over all events.
-    #[serde(flatten)]
+    #[serde(flatten, serialize_with = "with_title")]
     pub finding: Finding,
     /// The manifests as the user named them.
     pub system: String,
@@ -33,6 +33,10 @@ pub struct Reported {
     pub(crate) of_compose: bool,
     #[serde(skip)]
     pub(crate) names: Names,
+}
+
+fn with_title<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<S::Ok, S::Error> {
+    Finding { title: Some(finding.title()), ..finding.clone() }.serialize(serializer)
 }
 
 impl Reported {
@@ -58,6 +62,7 @@ impl Finding {
             id: id.into(),
             severity: Severity::Warning,
             basis: Basis::Observed,
+            title: None,
             text,
             place,
             subject,

@@ -77,6 +77,19 @@ impl Guarantee<'_> {
     }
 }
 
+/// The key by which `HA-2` comes before `HA-10`.
+pub(crate) fn id_order(id: &str) -> Vec<(Option<u64>, Vec<u8>)> {
+    let parts = id.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
+    parts.map(|part| (String::from_utf8_lossy(part).parse().ok(), part.to_vec())).collect()
+}
+
+/// The ids of these guarantees, as every list shows them.
+pub(crate) fn sorted_ids<'g>(guarantees: &[&'g Guarantee<'_>]) -> Vec<&'g str> {
+    let mut ids: Vec<&str> = guarantees.iter().map(|&guarantee| guarantee.id.as_str()).collect();
+    ids.sort_by_cached_key(|id| id_order(id));
+    ids
+}
+
 impl Counts {
     /// Guarantees of which something is not proven here.
     #[must_use]

@@ -19,6 +19,7 @@ pub(crate) mod rule_ids;
 mod shard;
 mod stored;
 pub(crate) mod survival;
+pub(crate) mod title;
 mod untested;
 pub(crate) mod workers;
 
@@ -30,8 +31,8 @@ pub use exit::{Ending, Exit};
 use finding::Gap;
 pub use findings::Reported;
 pub(crate) use findings::SURVIVAL;
-pub(crate) use guarantee::Guarantee;
 pub use guarantee::{Counts, Standing};
+pub(crate) use guarantee::{Guarantee, id_order, sorted_ids};
 pub use history::History;
 use history::Span;
 pub(crate) use limits::Limits;

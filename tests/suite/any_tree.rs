@@ -164,7 +164,7 @@ fn a_crashing_exporter_is_left_out_and_hides_no_other_fault() {
     let manifests = BUS.replacen("      containers:\n", exporter, 1);
     let report = Report::of(&[("k8s/bus.yaml", &manifests), ("own.feature", feature), OWN_SYSTEM], "own");
     report.says_once("violated (exit 1): 2 of 4 guarantees are violated: OWN-2, OWN-3; 1 is blocked");
-    report.says_once("appendonly is \"no\"");
+    report.says_once("seen      appendonly is \"no\"");
     report.says_once("a sidecar of Deployment agentsmith/redis does not start: container metrics");
     report.says_once("unknown flag");
     report.says_once("container metrics, does not start and was left out");

@@ -5,6 +5,9 @@ use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// Begins a line in the text of a Rule that quotes the steps which ask for more than the document does.
+const ADDED: &str = "Added by us:";
+
 /// Where a guarantee comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Citation {
@@ -12,6 +15,9 @@ pub(crate) struct Citation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) document: Option<String>,
     pub(crate) sections: Vec<CitedSection>,
+    /// The step that failed is a demand of the feature, and not of the document.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) added_by_us: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,8 +33,20 @@ impl Guarantee {
     pub(crate) fn citation(&self) -> Option<Citation> {
         let headings = quoted_after(&self.reasoning, &["section", "sections"]);
         let sections = headings.into_iter().map(|heading| CitedSection { heading, place: None }).collect();
-        Some(Citation { document: document_title(&self.reasoning), sections }).filter(|citation| *citation != Citation::default())
+        let citation = Citation { document: document_title(&self.reasoning), sections, added_by_us: false };
+        Some(citation).filter(|citation| *citation != Citation::default())
     }
+
+    /// The same for the failure of this step.
+    pub(crate) fn citation_of(&self, step: &str) -> Option<Citation> {
+        Some(Citation { added_by_us: is_added(&self.reasoning, step), ..self.citation()? })
+    }
+}
+
+fn is_added(reasoning: &str, step: &str) -> bool {
+    let lines = reasoning.lines().filter_map(|line| line.trim().strip_prefix(ADDED));
+    let mut quotes = lines.flat_map(|line| line.split('"').skip(1).step_by(2));
+    quotes.any(|words| !words.is_empty() && step.contains(words))
 }
 
 /// The text of a Rule. One that names no document takes that of its feature.
@@ -59,6 +77,9 @@ impl fmt::Display for Citation {
         let sections = self.sections.iter().map(|CitedSection { heading, place }| {
             format!("section \"{heading}\"{}", place.as_ref().map(|place| format!(" ({place})")).unwrap_or_default())
         });
+        if self.added_by_us {
+            f.write_str("this demand is ours; it goes beyond ")?;
+        }
         f.write_str(&self.document.iter().map(|title| format!("\"{title}\"")).chain(sections).collect::<Vec<_>>().join(", "))
     }
 }
@@ -78,6 +99,13 @@ mod tests {
             let text = format!("A \"quote\". Sections \"{}\": \"no heading\", \"nor this", headings.join(&format!("\"{separator}\"")));
             assert_eq!(quoted_after(&text, &["sections"]), headings);
         }
+    }
+
+    #[test]
+    fn only_the_quoted_steps_are_demands_of_ours() {
+        let reasoning = "Section \"warning\".\n  Added by us: \"stores again\", \"learns\".";
+        let steps = ["Then it logs a warning", "Then it stores again", "And the caller learns it", ""];
+        assert_eq!(steps.map(|step| is_added(reasoning, step)), [false, true, true, false]);
     }
 
     #[test]

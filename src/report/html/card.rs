@@ -11,27 +11,27 @@ use crate::{
         Style,
         causes::{Reason, reasons},
         first_large,
-        problems::{Problem, Source, Urgency, to_fix},
+        problems::{Problem, Results, Source, Urgency, urgency_of_finding},
         shared::Shared,
     },
-    verdicts::{
-        Guarantee, Outcome, Reported, ScenarioResult, Verdict,
-        finding::{Finding, Severity},
-    },
+    verdicts::{Guarantee, Outcome, ScenarioResult, finding::Finding, id_order},
 };
 use maud::{Markup, html};
 
-/// The most columns of a heading, and of a line in the fold. The evidence folder has the rest.
-const LONGEST_HEADING: usize = 280;
+/// The most columns of a text below a heading, and of a line in the fold. The evidence folder has the rest.
+const LONGEST_TEXT: usize = 320;
 const LONGEST_LINE: usize = 2000;
 /// The most rows that a card links to. Each row links back.
 const MOST_LINKS: usize = 8;
 
 /// One cause.
 pub(super) struct Card<'a> {
-    /// From 1.
+    /// From 1. It is shown only for a problem.
     number: usize,
-    mark: Mark,
+    /// It only says why something was not tested.
+    is_reason: bool,
+    urgency: Urgency,
+    title: String,
     text: String,
     /// The object that it is about.
     subject: Option<String>,
@@ -48,15 +48,14 @@ pub(super) struct Card<'a> {
     indices: Vec<usize>,
 }
 
-/// The problems in the order in which to fix them, then the reasons for what was not tested.
-pub(super) fn of_run<'a>(verdict: &'a Verdict, guarantees: &'a [Guarantee<'a>], findings: &'a [Reported]) -> Vec<Card<'a>> {
-    let mut cards: Vec<Card<'a>> = to_fix(verdict, guarantees, findings).into_iter().map(Card::of_problem).collect();
-    for reason in reasons(guarantees) {
-        if !cards.iter().filter_map(|card| card.failure).any(|failure| reason.is_of(failure)) {
-            cards.push(Card::of_untested(&reason));
-        }
-    }
-    numbered(cards)
+/// The problems in the order in which to fix them, and the reasons for what was not tested.
+pub(super) fn of_run<'a>(results: &'a Results<'a>) -> Vec<Card<'a>> {
+    let problems = results.problems();
+    let mut untested = reasons(&results.guarantees);
+    untested.retain(|reason| !problems.iter().any(|problem| problem.ends(reason.scenario)));
+    let mut cards = numbered(problems.into_iter().map(Card::of_problem).chain(untested.iter().map(Card::of_untested)).collect());
+    cards.sort_by_key(|card| card.urgency);
+    cards
 }
 
 pub(super) fn of_faults<'a>(faults: &[Shared<'a>]) -> Vec<Card<'a>> {
@@ -68,10 +67,12 @@ fn numbered(cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
 }
 
 impl<'a> Card<'a> {
-    fn new(mark: Mark, text: String) -> Self {
+    fn new(urgency: Urgency, title: String, text: String) -> Self {
         Self {
             number: 0,
-            mark,
+            is_reason: false,
+            urgency,
+            title,
             text,
             subject: None,
             places: Vec::new(),
@@ -84,36 +85,35 @@ impl<'a> Card<'a> {
         }
     }
 
-    fn of_problem(problem: Problem<'a, 'a>) -> Self {
-        let mark = match problem.urgency {
+    fn mark(&self) -> Mark {
+        match self.urgency {
             Urgency::Blocker | Urgency::Error => Mark::Violated,
             Urgency::NoVerdict => Mark::NoVerdict,
             Urgency::NotTested => Mark::NotTested,
             Urgency::Warning => Mark::Warning,
-        };
-        let card = match &problem.source {
-            Source::Finding(fault) => Self::of_fault(fault, &problem.affected),
-            Source::Failure(reason) => Self { failure: Some(reason.scenario), ..Self::of_scenario(mark, problem.text(), reason.scenario) },
-            Source::Crash(scenario) => Self::of_scenario(mark, problem.text(), scenario),
-        };
-        Self { guarantees: problem.affected, ..card }
+        }
     }
 
-    fn of_scenario(mark: Mark, text: String, scenario: &'a ScenarioResult) -> Self {
+    fn of_problem(problem: Problem<'a, 'a>) -> Self {
+        let card = match &problem.source {
+            Source::Finding(fault) => Self::of_fault(fault, &problem.affected),
+            Source::Failure(reason) => Self { failure: Some(reason.scenario), ..Self::of_scenario(&problem, reason.scenario) },
+            Source::Crash(scenario) => Self::of_scenario(&problem, scenario),
+        };
+        Self { urgency: problem.urgency, guarantees: problem.affected, indices: problem.findings, ..card }
+    }
+
+    fn of_scenario(problem: &Problem<'_, '_>, scenario: &'a ScenarioResult) -> Self {
         let mut details = Vec::from_iter(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
         details.extend(scenario.errors().filter_map(|error| Some(("source", error.excerpt.as_ref()?.trim().to_owned()))));
         details.extend(scenario.causes().skip(1).map(|cause| ("also", cause.text.clone())));
         details.extend(scenario.causes().map(|cause| ("rule", cause.id.clone())));
-        Self { places: scenario.lines().collect(), findings: scenario.errors().collect(), details, ..Self::new(mark, text) }
+        let card = Self::new(problem.urgency, problem.source.title(), problem.text());
+        Self { places: scenario.lines().collect(), findings: scenario.errors().collect(), details, ..card }
     }
 
     fn of_fault(fault: &Shared<'a>, affected: &[&Guarantee<'_>]) -> Self {
         let (reported, finding) = (fault.first, &fault.first.finding);
-        let mark = match finding.severity {
-            Severity::Error => Mark::Violated,
-            Severity::Untested => Mark::NotTested,
-            Severity::Warning => Mark::Warning,
-        };
         let lines = [&reported].into_iter().chain(&fault.also).filter_map(|one| one.excerpt.as_ref());
         let mut details = Vec::from_iter(lines.map(|line| ("source", line.trim().to_owned())));
         details.extend(finding.citation.iter().map(|citation| ("document", citation.to_string())));
@@ -127,17 +127,20 @@ impl<'a> Card<'a> {
             findings: vec![finding],
             details,
             indices: fault.indices.clone(),
-            ..Self::new(mark, finding.text.clone())
+            ..Self::new(urgency_of_finding(finding), finding.title(), finding.text.clone())
         }
     }
 
     fn of_untested(reason: &Reason<'a, 'a>) -> Self {
-        let (text, snippet) = match (reason.snippet(), &reason.scenario.outcome) {
-            (Some((first, snippet)), _) => (first.to_owned(), Some(snippet.to_owned())),
-            (None, Outcome::Unsupported { capability, .. }) => (format!("The target lacks `{capability}`: {}", reason.text()), None),
-            (None, _) => (reason.text(), None),
+        let title = match &reason.scenario.outcome {
+            Outcome::Unsupported { capability, .. } => format!("The target lacks `{capability}`"),
+            _ => reason.scenario.title(),
         };
-        Self { snippet, failure: Some(reason.scenario), ..Self::new(Mark::NotTested, text) }
+        let (text, snippet) = match reason.snippet() {
+            Some((first, snippet)) => (first.to_owned(), Some(snippet.to_owned())),
+            None => (reason.text(), None),
+        };
+        Self { is_reason: true, snippet, failure: Some(reason.scenario), ..Self::new(Urgency::NotTested, title, text) }
     }
 
     pub(super) fn concerns(&self, row: &Row<'_>) -> bool {
@@ -147,7 +150,7 @@ impl<'a> Card<'a> {
     }
 
     fn kind(&self) -> &'static str {
-        match self.mark {
+        match self.mark() {
             Mark::Violated => "Error",
             Mark::Warning => "Warning",
             Mark::NoVerdict => "No verdict",
@@ -157,14 +160,13 @@ impl<'a> Card<'a> {
 
     /// The link from a row: `Error 1`.
     pub(super) fn link(&self) -> Markup {
-        let kind = if matches!(self.mark, Mark::Violated | Mark::Warning) { self.kind() } else { "Reason" };
-        html! { a href={ "#problem_" (self.number) } { (kind) " " (self.number) } }
+        html! { a href={ "#problem_" (self.number) } { @if self.is_reason { "Reason" } @else { (self.kind()) " " (self.number) } } }
     }
 
     /// What is shown below the heading, and what is folded. A fix never stands without the warning that it can lose data.
-    fn notes(&self, heading: &str) -> [Vec<(&'static str, String)>; 2] {
+    fn notes(&self, lead: &str) -> [Vec<(&'static str, String)>; 2] {
         let (mut shown, mut folded) = (Vec::<(&str, String)>::new(), Vec::new());
-        let rest = self.text.strip_prefix(heading).unwrap_or(&self.text).trim();
+        let rest = self.text.strip_prefix(lead).unwrap_or(&self.text).trim();
         let notes = self.findings.iter().flat_map(|finding| finding.notes());
         let details = self.details.iter().map(|(name, text)| (*name, text.as_str()));
         for (name, text) in [("seen", rest)].into_iter().chain(notes).chain(details) {
@@ -179,14 +181,20 @@ impl<'a> Card<'a> {
     }
 
     fn render(&self, rows: &[&Row<'_>]) -> Markup {
-        let heading = Style::cut(self.text.lines().next().unwrap_or_default(), LONGEST_HEADING);
-        let [shown, folded] = self.notes(&heading);
-        let concerned = rows.iter().copied().filter(|row| self.concerns(row));
-        let (blocked, affected): (Vec<_>, Vec<_>) = concerned.partition(|row| row.mark == Mark::Blocked && self.mark == Mark::Violated);
+        let lead = Style::cut(self.text.lines().next().unwrap_or_default(), LONGEST_TEXT);
+        let says_more = !lead.trim_end_matches('.').eq_ignore_ascii_case(&self.title);
+        let added = self.findings.iter().filter_map(|finding| finding.citation.as_deref()).find(|citation| citation.added_by_us);
+        let [shown, folded] = self.notes(&lead);
+        let mut concerned: Vec<_> = rows.iter().copied().filter(|row| self.concerns(row)).collect();
+        concerned.sort_by_cached_key(|row| row.guarantee.map(|guarantee| id_order(&guarantee.id)));
+        let (blocked, affected): (Vec<_>, Vec<_>) =
+            concerned.into_iter().partition(|row| row.mark == Mark::Blocked && self.mark() == Mark::Violated);
         html! {
-            li class={ "problem card " (self.mark.class()) } id={ "problem_" (self.number) } {
-                span.sign { (self.number) }
-                h3 { (sentence(&heading)) }
+            li class={ "problem card " (self.mark().class()) } id={ "problem_" (self.number) } {
+                span.sign { @if self.is_reason { "–" } @else { (self.number) } }
+                h3 { (prose(&self.title)) }
+                @if says_more { p { (sentence(&lead)) } }
+                @if let Some(citation) = added { p { (sentence(&citation.to_string())) } }
                 @for (name, text) in &shown { p { b { (first_large(name)) ":" } " " (prose(text)) } }
                 @if let Some(snippet) = &self.snippet { pre { (snippet) } }
                 p.affects {
@@ -216,23 +224,22 @@ fn links(verb: &str, rows: &[&Row<'_>]) -> Markup {
     }
 }
 
-/// The first `shown` cards, and the others in a fold.
+/// The cards under their headings. Each heading has its first `shown` cards, and the others in a fold.
 pub(super) fn section(cards: &[Card<'_>], rows: &[&Row<'_>], shown: usize, hints: Option<&str>) -> Markup {
-    let (first, others) = cards.split_at(shown.min(cards.len()));
-    let has_errors = cards.iter().any(|card| card.mark == Mark::Violated);
     html! {
-        @if !cards.is_empty() || hints.is_some() {
+        @for alike in cards.chunk_by(|one, next| one.urgency.heading() == next.urgency.heading()) {
+            @let (first, others) = alike.split_at(shown.min(alike.len()));
             section {
-                h2 { @if has_errors { "What to fix first" } @else { "What to look at" } }
-                @if !first.is_empty() { ol.problems { @for card in first { (card.render(rows)) } } }
+                h2 { (alike[0].urgency.heading()) }
+                ol.problems { @for card in first { (card.render(rows)) } }
                 @if !others.is_empty() {
                     details.fold.more.printed {
                         summary { (others.len()) " more" }
-                        ol.problems start=(first.len() + 1) { @for card in others { (card.render(rows)) } }
+                        ol.problems { @for card in others { (card.render(rows)) } }
                     }
                 }
-                @if let Some(hints) = hints { p.quiet.hints { (prose(hints)) } }
             }
         }
+        @if let Some(hints) = hints { p.quiet.hints { (prose(hints)) } }
     }
 }

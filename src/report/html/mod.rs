@@ -12,9 +12,12 @@ mod svg;
 mod text;
 
 use super::{
-    Extras, Predicted, Run, Style, caveats, command_line, diagnostic, nearby, shared,
+    Extras, Predicted, Run, Style,
+    causes::in_order,
+    caveats, command_line, diagnostic, nearby,
+    problems::{Results, SHOWN_WHOLE},
+    shared,
     style::{harmless, plural},
-    survival,
     terminal::common_notes,
 };
 use crate::verdicts::{Ending, Guarantee};
@@ -31,8 +34,6 @@ use text::{facts, plain, prose};
 
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("page.js");
-/// So many problems fit on the first screen.
-const FIRST_PROBLEMS: usize = 3;
 
 /// What all parts of the page are made from.
 struct Page<'a> {
@@ -72,14 +73,12 @@ impl<'a> Page<'a> {
 
 /// Writes the page of `verify` and `demo`.
 pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
-    let (guarantees, findings) = (run.verdict.guarantees(), run.verdict.findings());
-    // What an event did is reported in its findings.
-    let mut promises = guarantees.clone();
-    promises.retain(|guarantee| !survival::has_event_table(guarantee));
+    let guarantees = in_order(&run.verdict);
+    let results = Results::of(&run.verdict);
     let page = Page {
         run,
-        groups: row::groups(run, &guarantees, &findings),
-        cards: card::of_run(&run.verdict, &promises, &findings),
+        groups: row::groups(run, &guarantees, &results.findings),
+        cards: card::of_run(&results),
         common: common_notes(&guarantees),
     };
     let (rows, hints) = (Vec::from_iter(page.rows()), diagnostic::hints(&run.verdict.hints()));
@@ -87,7 +86,7 @@ pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
         (svg::patterns())
         (header::of_run(&page, extras))
         main {
-            (card::section(&page.cards, &rows, FIRST_PROBLEMS, hints.as_deref()))
+            (card::section(&page.cards, &rows, SHOWN_WHOLE, hints.as_deref()))
             (row::section(&page))
             (super::exemptions::html(&run.verdict.exemptions))
             (caveats(&page, &guarantees))

@@ -3,12 +3,9 @@
 use crate::{
     manifest::Place,
     report::{first_large, nearby},
+    verdicts::title::capitalized,
 };
 use maud::{Markup, html};
-
-/// A sentence may begin with a name, such as `redis-0` or `maxmemory`, which must keep its case. These words are no names.
-const OPENERS: &str = "a after all an at both clients container every interrupted it its no none not nothing one only pod pods \
-    some the there these this three two up waited when with without writes";
 
 /// The words that the table of events has in capitals, because a terminal may lack colour.
 const STRESSED: [&str; 9] =
@@ -29,9 +26,7 @@ pub(super) fn prose(text: &str) -> Markup {
 /// The same as a whole sentence, with a capital letter and a full stop.
 pub(super) fn sentence(text: &str) -> Markup {
     let text = text.trim_end();
-    let first = text.split(' ').next().unwrap_or_default();
-    let begun = if OPENERS.split(' ').any(|opener| opener == first) { first_large(text) } else { text.to_owned() };
-    html! { (prose(&begun)) @if !text.ends_with(['.', ':', '!', '?', '…']) { "." } }
+    html! { (prose(&capitalized(text))) @if !text.ends_with(['.', ':', '!', '?', '…']) { "." } }
 }
 
 /// The text for a place that allows no markup.

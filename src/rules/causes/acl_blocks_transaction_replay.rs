@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "acl-blocks-transaction-replay",
+    title: "An ACL makes Redis drop the transactions in its append-only file",
     explanation: "Redis checks the transactions in its append-only file against the ACL of the default user, and drops those that it \
         forbids. Scripts and consumer groups are stored as transactions too.",
     fix: "Give the default user all permissions and keep it disabled: `user default off ~* &* +@all`.",

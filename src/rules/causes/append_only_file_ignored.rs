@@ -4,6 +4,7 @@ use crate::rules::{Category, Rule, context::Context, explanation::Explanation, l
 
 pub(super) const RULE: Rule = Rule {
     id: "append-only-file-ignored",
+    title: "The change turns off the append-only file, which has the only copy of the data",
     category: Category::DataLeftBehind,
     explanation: "With `appendonly no`, Redis loads only the snapshot. An old Redis with `save \"\"` writes none when it stops.",
     fix: "Before the rollout, run `CONFIG SET save '3600 1'` on every Redis, so that it saves a snapshot when it stops.",

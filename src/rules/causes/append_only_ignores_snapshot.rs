@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "append-only-ignores-snapshot",
+    title: "Redis starts without loading its snapshot",
     category: Category::DataLeftBehind,
     explanation: "With `appendonly yes`, Redis loads only the append-only file. If there is none yet, it starts empty, and its next \
         save overwrites the snapshot.",

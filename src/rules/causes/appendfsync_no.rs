@@ -9,6 +9,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: rule_ids::APPENDFSYNC_NO,
+    title: "Redis leaves it to the kernel when writes reach the disk",
     category: Category::DataRisk,
     explanation: "With `appendfsync no`, and during a save with `no-appendfsync-on-rewrite yes`, Redis does not sync. A power cut loses \
         what the kernel has not written yet, usually 30 s.",

@@ -5,6 +5,7 @@ use crate::rules::{Category, Facts, Rule, explanation::Explanation};
 
 pub(super) const RULE: Rule = Rule {
     id: "cache-and-queue-share-redis",
+    title: "One Redis that evicts serves as a cache and as a queue",
     category: Category::Eviction,
     explanation: "The eviction policy holds for all databases of a Redis. When the cache has filled it, it evicts jobs and locks too.",
     fix: "Give the queue a Redis of its own, with `maxmemory-policy noeviction`.",

@@ -11,6 +11,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "cache-without-eviction",
+    title: "A full cache refuses writes",
     category: Category::CacheNeed,
     explanation: "By default a Redis at its `maxmemory` answers writes with `OOM`. A cache should drop old keys instead.",
     fix: "Set `maxmemory-policy allkeys-lru`.",

@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "capability-dropped",
+    title: "The image needs a capability that the container drops",
     explanation: "The entry point of the official images starts as root, looks through the data directory, and switches to the user \
         999. Without `SETUID` and `SETGID`, Valkey and Redis up to 7 exit. Redis 8 stays root, and then needs `DAC_OVERRIDE` to save.",
     fix: "Add the capabilities `CHOWN`, `DAC_OVERRIDE`, `SETGID` and `SETUID`.",

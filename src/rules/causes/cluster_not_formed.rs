@@ -9,6 +9,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "cluster-not-formed",
+    title: "The nodes are not joined into a cluster",
     explanation: "Cluster nodes refuse all writes until they are joined and have slots. The run does that itself and tests the result. \
         It is an error if a Job that should have done it ran without success.",
     fix: "Run `redis-cli --cluster create` once, by hand or in a Job that waits until every pod answers.",

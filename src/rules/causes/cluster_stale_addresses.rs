@@ -9,6 +9,7 @@ use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "cluster-stale-addresses",
+    title: "Cluster nodes look for each other at old addresses",
     explanation: "`nodes.conf` stores IP addresses. When all pods get new ones at once, no node finds another and the cluster answers \
         `CLUSTERDOWN`.",
     fix: "Run `CLUSTER MEET` with the peers' current addresses at each start, or announce a stable address for each pod.",

@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "comment-after-setting",
+    title: "A config file has a comment behind a setting",
     explanation: "In a Redis config file, only a line that begins with `#` is a comment.",
     fix: "Move the comment to a line of its own.",
     confirm,

@@ -9,6 +9,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: rule_ids::COMPOSE_NO_RESTART_POLICY,
+    title: "The service stays down after a reboot",
     category: Category::CacheNeed,
     explanation: "After a reboot Docker starts only containers with `restart: always` or `unless-stopped`. The test starts Redis \
         anyway, to check its data.",

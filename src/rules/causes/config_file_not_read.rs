@@ -13,6 +13,7 @@ use std::path::Path;
 
 pub(super) const RULE: Rule = Rule {
     id: "config-file-not-read",
+    title: "Redis does not read a config file that is meant for it",
     explanation: "Redis reads a config file only if its container mounts it, and its path is the first argument of `redis-server`.",
     fix: "Pass the file as the first argument of `redis-server`. If it turns on `appendonly`, run `CONFIG SET appendonly yes` \
         first; if it changes `dir`, copy the data.",

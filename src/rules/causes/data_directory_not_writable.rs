@@ -12,6 +12,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "data-directory-not-writable",
+    title: "Redis cannot write to its data directory",
     explanation: "A new disk belongs to root. A Redis that runs as another user cannot save there: it crashes, answers `MISCONF`, or \
         fails to save at shutdown. A read-only mount or root has the same effect. The image of Redis 8 takes over its directory only if \
         that holds nothing else, and an ext4 disk has `lost+found`.",

@@ -18,6 +18,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "data-file-removed",
+    title: "A data file is gone at the next start",
     explanation: "Redis wrote its data, and the next process found no file to load. Usually an init container or a start script removes \
         it.",
     fix: "Keep the data files between runs: do not remove or move them at the start.",

@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "data-format-unreadable",
+    title: "The new Redis cannot read the files of the old one",
     explanation: "Redis cannot read the RDB format of a newer version, which the append-only file uses too. Redis 7.4 and later and \
         Valkey 9 cannot read each other's files. Redis 6 does not find the append-only folder of Redis 7.",
     fix: "Keep the old image. To change it, start the new Redis on an empty volume and copy the keys with a client.",

@@ -10,6 +10,7 @@ use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "data-on-no-volume",
+    title: "No volume holds the data directory",
     category: Category::NoVolume,
     explanation: "No volume holds the data directory, so its files go with the container. A claim that is mounted at another path keeps \
         nothing.",

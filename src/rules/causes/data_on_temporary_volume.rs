@@ -9,6 +9,7 @@ use crate::{
 
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "data-on-temporary-volume",
+    title: "The data is on a volume that can be lost or left behind",
     category: Category::NoVolume,
     explanation: "An emptyDir goes with its pod, and one in memory also with a reboot. A hostPath stays on its node. An anonymous \
         volume is left behind by `docker compose down`.",

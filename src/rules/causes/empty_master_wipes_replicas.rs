@@ -17,6 +17,7 @@ use crate::{
 
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "empty-master-wipes-replicas",
+    title: "A master restarts without its data and the replicas copy that",
     category: Category::DataRisk,
     explanation: "A master that restarts before a failover is still master. If it lost its data, each replica drops its own copy in a \
         full resync.",

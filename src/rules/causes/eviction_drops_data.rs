@@ -9,6 +9,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "eviction-drops-data",
+    title: "A full Redis evicts keys that are meant to be kept",
     category: Category::Eviction,
     explanation: "With an `allkeys` policy a full Redis deletes any key, also streams and queues. With a `volatile` one it deletes keys \
         that expire, such as locks and sessions. That suits a cache, but not a queue or a store.",

@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "exporter-cannot-log-in",
+    title: "The exporter cannot log in to Redis",
     explanation: "An exporter that cannot log in still serves metrics, but none of Redis. Alerts on memory and replication never fire.",
     fix: "Give the exporter `REDIS_PASSWORD` from the Secret that Redis uses.",
     check,

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 pub(super) const RULE: Rule = Rule {
     id: "exposed-without-password",
+    title: "A Redis without a password is reachable from other machines",
     category: Category::OpenPort,
     explanation: "Any client that reaches such a Redis can read and delete its data, and write files as its user.",
     fix: "Set `requirepass` from a Secret, or make the Service a `ClusterIP`.",

@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "floating-image-tag",
+    title: "The image has no version",
     category: Category::DataRisk,
     explanation: "With `latest` or `alpine`, each node runs what it pulled last. An older Redis cannot read the files of a newer one.",
     fix: "Name the version that runs now, which `INFO server` shows, in the tag of the same image.",

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "grace-period-too-short",
+    title: "The grace period ends before Redis has saved",
     category: Category::DataRisk,
     explanation: "At SIGTERM Redis waits for its replicas and writes a snapshot. It is killed if the grace period ends first.",
     fix: "Raise `terminationGracePeriodSeconds`.",

@@ -13,6 +13,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "handover-without-pause",
+    title: "The master hands over while it still takes writes",
     category: Category::DataRisk,
     explanation: "`SENTINEL FAILOVER` promotes a replica and does not tell the master, which goes on acknowledging writes that are then \
         lost. `min-replicas-to-write` only shortens that time.",

@@ -17,6 +17,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "hook-fails",
+    title: "A lifecycle hook fails",
     explanation: "After a failed `preStop` hook Kubernetes stops the container anyway, without the save or the failover that the hook was \
         for. After a failed `postStart` hook it restarts the container.",
     fix: "Check the hook's command, port and password. To see its output on a cluster, run it with `kubectl exec`.",

@@ -4,6 +4,7 @@ use crate::rules::{Facts, Rule, explanation::Explanation};
 
 pub(super) const RULE: Rule = Rule {
     id: "image-withdrawn",
+    title: "The publisher has removed the image's tag",
     explanation: "Bitnami removed the version tags of its public images in September 2025. A node that has the image keeps running it, and \
         the next pull fails.",
     fix: "Move to a maintained image. Until then, use the copy in `bitnamilegacy`, which gets no updates.",

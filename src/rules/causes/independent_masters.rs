@@ -12,6 +12,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "independent-masters",
+    title: "Masters that do not know each other share a Service or a claim",
     explanation: "More `replicas` do not make Redis replicate. Behind one Service each connection sees other data; on one claim the \
         pods overwrite each other's files.",
     fix: "Set `replicas: 1`, or set up replication with a claim for each pod. Only the data of one master remains.",

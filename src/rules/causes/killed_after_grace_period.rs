@@ -11,6 +11,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "killed-after-grace-period",
+    title: "A container runs until the end of its grace period",
     explanation: "A container that does not end at SIGTERM is killed when its grace period is over. Until then a StatefulSet starts no new pod, \
         and a drain waits.",
     fix: "Let the container end at SIGTERM: start its program with `exec`, or add `trap exit TERM` to its script.",

@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "memory-request-below-maxmemory",
+    title: "Redis requests less memory than it is meant to use",
     category: Category::DataRisk,
     explanation: "The scheduler reserves only the request. The kubelet evicts the pods first that use more than they request.",
     fix: "Request at least `maxmemory`.",

@@ -9,6 +9,7 @@ use crate::{
 
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "memory-unbounded",
+    title: "Nothing limits the memory of Redis",
     category: Category::CacheNeed,
     explanation: "Without `maxmemory` and a memory limit, Redis grows until its node runs out of memory and kills it or its neighbours.",
     fix: "Set `maxmemory`, and a memory limit of twice that.",

@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "misspelt-setting",
+    title: "A setting has a typing error",
     explanation: "Redis exits at a setting that it does not know.",
     fix: "Correct the name.",
     confirm,

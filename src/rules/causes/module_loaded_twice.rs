@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "module-loaded-twice",
+    title: "The configuration loads a module that the image's entry point loads too",
     explanation: "The entry point of the official Redis 8 image loads the bundled modules, and Redis aborts when it loads one again. \
         `CONFIG REWRITE` writes such lines into the config file.",
     fix: "Remove `loadmodule` for the modules of the image.",

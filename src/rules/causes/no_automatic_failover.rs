@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "no-automatic-failover",
+    title: "Nothing can take over from the master",
     explanation: "Replication alone promotes no replica. A Redis Cluster needs a replica of the lost master and a majority of its \
         masters.",
     fix: "Add three Sentinels, and let clients ask them for the master.",

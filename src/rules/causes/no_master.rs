@@ -9,6 +9,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "no-master",
+    title: "Every Redis is a replica",
     explanation: "All pods follow another address, or themselves, so none takes writes.",
     fix: "Let one pod start without `replicaof` when no master is running.",
     confirm,

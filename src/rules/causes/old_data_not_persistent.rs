@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: rule_ids::OLD_DATA_NOT_PERSISTENT,
+    title: "The running Redis loses its data at the restart that applies the change",
     category: Category::DataRisk,
     explanation: "The old manifests lose the data whenever the pod is replaced. The change that adds persistence replaces it too.",
     fix: "If you need the data, start the new Redis beside the old one with `REPLICAOF`, and promote it once it is in sync.",

@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "operator-restores-empty-master",
+    title: "The operator makes the old master the master again, without the data",
     explanation: "After a failover the old master must rejoin as a replica. If the operator makes it master again, the Redis that had \
         taken over copies its empty or outdated data set.",
     fix: "Upgrade the operator or report this to its maintainers. A volume and `appendonly yes` limit the loss.",

@@ -15,6 +15,7 @@ use crate::{
 
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "out-of-memory",
+    title: "A container can exceed its memory limit and be killed",
     explanation: "The container ended as `OOMKilled`. Redis needs memory beyond `maxmemory` for buffers and for the fork that saves.",
     fix: "Raise the memory limit, or keep less data.",
     predict,

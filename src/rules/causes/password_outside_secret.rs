@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "password-outside-secret",
+    title: "The password is not in a Secret",
     explanation: "Everyone who may read workloads and ConfigMaps, or the repository, can read the password.",
     fix: "Move the password to a Secret and pass it as a variable or a file.",
     check,

@@ -9,6 +9,7 @@ use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "persistence-off",
+    title: "Redis writes nothing to disk",
     category: Category::NoAppendOnlyFile,
     explanation: "With `appendonly no` and `save \"\"`, every restart begins with no data.",
     fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts empty. Then set `appendonly yes`.",

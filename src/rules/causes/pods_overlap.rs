@@ -10,6 +10,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: rule_ids::PODS_OVERLAP,
+    title: "The new pod starts before the old one has stopped",
     category: Category::DataRisk,
     explanation: "A Deployment starts the new pod while the old one still runs, so the new Redis misses what the old one writes or \
         saves afterwards. `Recreate` prevents this in a rollout, but not when a pod is deleted or evicted.",

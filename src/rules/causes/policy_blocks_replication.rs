@@ -12,6 +12,7 @@ use crate::{
 
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "policy-blocks-replication",
+    title: "A NetworkPolicy keeps the Redis pods from each other",
     explanation: "A policy that selects the Redis pods drops all traffic that it does not admit, also that of replicas and Sentinels.",
     fix: "Admit the Redis pods themselves on the ports of Redis and Sentinel.",
     confirm,

@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "probe-cannot-log-in",
+    title: "A health check cannot log in to Redis",
     explanation: "`redis-cli ping` prints `NOAUTH` and exits with 0. A probe or healthcheck that cannot log in passes in any state of \
         Redis, or never if it waits for `PONG`.",
     fix: "Give it the password of Redis in `REDISCLI_AUTH`, and let it pass only on `PONG`: `redis-cli ping | grep -q PONG`.",

@@ -10,6 +10,7 @@ use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "probe-kills-redis",
+    title: "A probe can restart a working server",
     explanation: "Redis answers `LOADING` until it has read its files. A probe that gives up sooner restarts it, and loading begins \
         again. A probe that can never pass has the same effect.",
     fix: "Add a `startupProbe` that allows for the loading time, or let the liveness probe accept `LOADING`.",

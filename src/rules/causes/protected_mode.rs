@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "protected-mode",
+    title: "Redis refuses other hosts in protected mode",
     explanation: "In protected mode, a Redis without a password accepts connections only from its own pod.",
     fix: "Set `requirepass`, or `protected-mode no`.",
     confirm,

@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "readiness-probe-fails",
+    title: "A running server never becomes ready",
     explanation: "The server answers, but its readiness probe fails, so Services leave the pod out.",
     fix: "Check the probe's command, port and password.",
     confirm,

@@ -10,6 +10,7 @@ use serde_json::json;
 
 pub(super) const RULE: Rule = Rule {
     id: "ready-while-loading",
+    title: "A Service sends clients to a Redis that is loading",
     category: Category::DataRisk,
     explanation: "While Redis loads, it accepts connections and `redis-cli ping` exits with 0. A pod with such a readiness probe, or with \
         none, is in its Services, and clients get `LOADING`.",

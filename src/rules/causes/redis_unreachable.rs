@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "redis-unreachable",
+    title: "No Service leads to Redis",
     category: Category::Client,
     explanation: "A pod gets a new address each time it is replaced. Without a Service that selects it at the port of Redis, only the \
         containers of its own pod can find it.",

@@ -10,6 +10,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "replica-cannot-connect",
+    title: "A replica does not reach its master",
     explanation: "The master's name does not resolve, its address is that of a pod that is gone, or the connection fails.",
     fix: "Point `replicaof` at the master's port and at a stable name, such as the pod's name in a headless Service.",
     confirm,

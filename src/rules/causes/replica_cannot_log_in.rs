@@ -9,6 +9,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "replica-cannot-log-in",
+    title: "A replica cannot log in to its master",
     explanation: "A replica logs in with `masterauth`. The first master needs it too, because it becomes a replica after a failover.",
     fix: "Set `masterauth` to the master's password on every Redis.",
     confirm,

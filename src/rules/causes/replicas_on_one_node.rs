@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "replicas-on-one-node",
+    title: "Nothing keeps the pods of a replicated Redis apart",
     explanation: "The scheduler may put the master, its replicas and their Sentinels on one node.",
     fix: "Add a `podAntiAffinity` or `topologySpreadConstraints` on `kubernetes.io/hostname` that selects the Redis pods.",
     check,

@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "rollout-waits-for-volume",
+    title: "The old pod holds the volume that the new one needs",
     explanation: "A rolling update stops the old pod once the new one is ready. On another node, the new one cannot attach a \
         ReadWriteOnce volume until then.",
     fix: "Set `strategy.type` to `Recreate`.",

@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "second-master",
+    title: "A replicated Redis can end up with a second master",
     explanation: "A pod that always starts as master does so after a failover too. Clients then write to two data sets.",
     fix: "At each start, follow the current master: ask the Sentinels for it. The Redis that becomes a replica loses its data.",
     confirm,

@@ -9,6 +9,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-cannot-log-in",
+    title: "Sentinel cannot log in to the master or to its peers",
     category: Category::Sentinel,
     explanation: "A Sentinel takes a server that refuses its login for down. It logs in to Redis with `auth-pass`, and to other \
         Sentinels with `sentinel-pass` or its own `requirepass`.",

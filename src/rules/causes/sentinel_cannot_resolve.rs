@@ -12,6 +12,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-cannot-resolve",
+    title: "Sentinel cannot resolve its master's name",
     category: Category::Sentinel,
     explanation: "Since Redis 6.2, a Sentinel exits if it is to monitor a host name and `resolve-hostnames` is off.",
     fix: "Add `sentinel resolve-hostnames yes`.",

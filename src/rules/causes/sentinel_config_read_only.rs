@@ -10,6 +10,7 @@ use serde_json::Value;
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-config-read-only",
+    title: "Sentinel cannot write to its config file",
     category: Category::Sentinel,
     explanation: "A Sentinel stores its state in its config file, and exits if it cannot write to it. ConfigMaps and Secrets are \
         mounted read-only.",

@@ -17,6 +17,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-counts-dead-peers",
+    title: "Replaced Sentinels still count towards the majority",
     category: Category::Sentinel,
     explanation: "A Sentinel that loses its config file gets a new id. The others never forget the old one, so the majority grows until \
         the living cannot reach it.",

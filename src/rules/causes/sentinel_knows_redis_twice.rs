@@ -15,6 +15,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-knows-redis-twice",
+    title: "A Sentinel knows one Redis by its name and by its address",
     category: Category::Sentinel,
     explanation: "Sentinels that monitor a pod by its name keep that name after a failover. If the pod returns as a replica and announces \
         its new address, they may list it twice. When they promote one entry, they make the other its replica: the new master follows \

@@ -9,6 +9,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-quorum-unreachable",
+    title: "Too few Sentinels are left to agree on a failover",
     category: Category::Sentinel,
     explanation: "A failover needs the quorum and a majority of all Sentinels. Those in the master's pod or on its node are lost with \
         it.",

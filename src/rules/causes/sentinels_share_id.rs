@@ -12,6 +12,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinels-share-id",
+    title: "Several Sentinels have one id",
     category: Category::Sentinel,
     explanation: "A Sentinel ignores every message that carries its own id. Sentinels with the same id never meet, so they have no quorum. \
         With a quorum of 1, each fails over by itself.",

@@ -12,6 +12,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "service-selects-replicas",
+    title: "A Service leads writers to replicas",
     explanation: "A Service spreads connections over all pods that it selects. Those that reach a replica get `READONLY`.",
     fix: "Let the Service select only the current master, or let clients find the master through Sentinel.",
     confirm,

@@ -9,6 +9,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "service-variable-as-port",
+    title: "A variable that Kubernetes sets for a Service is used as a port",
     explanation: "For a Service `redis`, Kubernetes sets `REDIS_PORT=tcp://10.0.0.1:6379` in every pod of its namespace. A script that \
         expects a number there gives Redis that address, and Redis exits.",
     fix: "Set `enableServiceLinks: false` in the pod, or set the variable in the container.",

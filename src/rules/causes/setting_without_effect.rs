@@ -8,6 +8,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "setting-without-effect",
+    title: "Redis runs with another value than the manifests declare",
     explanation: "A later line, an argument or a `CONFIG SET` overrides a setting for persistence, memory or replication.",
     fix: "Keep one value for the setting.",
     inspect,

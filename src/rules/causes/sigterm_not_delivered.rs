@@ -17,6 +17,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "sigterm-not-delivered",
+    title: "SIGTERM does not reach Redis",
     category: Category::DataRisk,
     explanation: "Only the first process of a container gets SIGTERM. A shell does not pass it on, so Redis is killed without saving.",
     fix: "Start Redis with `exec redis-server`, so that it is the first process of the container.",

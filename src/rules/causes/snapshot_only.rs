@@ -4,6 +4,7 @@ use crate::rules::{Category, Facts, Rule, context::Context, explanation::Explana
 
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "snapshot-only",
+    title: "A killed Redis loses the writes since its last snapshot",
     category: Category::NoAppendOnlyFile,
     explanation: "Without the append-only file, a kill loses every write since the last snapshot.",
     fix: "Run `CONFIG SET appendonly yes` first and wait for the rewrite, or Redis restarts empty. Then set `appendonly yes`.",

@@ -9,6 +9,7 @@ use crate::{
 
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "split-brain-writes",
+    title: "The old master takes writes after a replica was promoted",
     category: Category::DataRisk,
     explanation: "A master that is cut off keeps acknowledging writes, and drops them when it rejoins as a replica.",
     fix: "Set `min-replicas-to-write 1`, and `min-replicas-max-lag` to the seconds of writes that you can lose.",

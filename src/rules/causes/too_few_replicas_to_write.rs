@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 
 pub(super) const RULE: Rule = Rule {
     id: "too-few-replicas-to-write",
+    title: "The master refuses writes for lack of replicas",
     explanation: "A master refuses writes while it has fewer replicas in sync than `min-replicas-to-write`.",
     fix: "Lower `min-replicas-to-write`, or run more replicas.",
     confirm,

@@ -11,6 +11,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "unplanned-restart",
+    title: "A container restarts unexpectedly",
     explanation: "A container in a pod of Redis or Sentinel restarted more often than the fault explains, and then ran. Each further restart \
         waits longer. A failed start of another container than Redis is only a hint.",
     fix: "Read the log of its previous run. If it needs another pod or a DNS name, let its script wait for that.",

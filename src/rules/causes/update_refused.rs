@@ -7,6 +7,7 @@ use crate::{
 
 pub(in crate::rules) const RULE: Rule = Rule {
     id: "update-refused",
+    title: "The API server refuses a change of an existing object",
     explanation: "Some fields cannot change once an object exists, so manifests that work on a new cluster fail on yours.",
     fix: "Keep the old value, or create the object under a new name and move the data to it.",
     confirm,

@@ -11,6 +11,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "variable-without-effect",
+    title: "A variable has no effect on Redis",
     explanation: "Variables such as `REDIS_PASSWORD` configure Bitnami's image. The official image ignores them unless a command or \
         script passes them on. Redis itself fills in no variable: in a config file, or in an argument without a shell, `${NAME}` is \
         just that text.",

@@ -8,6 +8,7 @@ use crate::{
     verdicts::{
         Outcome, ScenarioResult,
         finding::{Finding, Severity},
+        step_and_message,
     },
 };
 
@@ -34,9 +35,11 @@ pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Adv
             cause.fix = cause.fix.take().or(advice.fix);
         }
     }
+    let (failed_step, _) = step_and_message(&result.outcome);
     for finding in &mut result.findings {
         let mut guarantees = case.subject.system.documents.iter().flat_map(|feature| &feature.guarantees);
-        finding.citation = guarantees.find(|guarantee| guarantee.id == case.guarantee).and_then(|own| own.citation().map(Box::new));
+        finding.citation =
+            guarantees.find(|guarantee| guarantee.id == case.guarantee).and_then(|own| own.citation_of(failed_step).map(Box::new));
     }
     // A repair that did not help leaves its fault as the cause.
     repaired.retain(|error| !result.causes().any(|cause| cause.has_cause_of(error) && cause.place == error.place));

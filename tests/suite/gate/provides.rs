@@ -200,7 +200,7 @@ fn a_dropped_restart_policy_is_said() {
     expect(
         &between(&[("c/compose.yaml", COMPOSE)], &[("c/compose.yaml", &after)], &[]),
         0,
-        "warning[compose-no-restart-policy] service kv",
+        "warning[compose-no-restart-policy]: The service stays down after a reboot\n    service kv",
     );
 }
 

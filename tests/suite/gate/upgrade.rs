@@ -44,7 +44,8 @@ fn a_replica_that_is_not_restarted_keeps_the_old_password() {
     let mut verify = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
     let (code, report) =
         super::answer(verify.current_dir(folder.path()).args(["verify", "new.yaml", "--from", "old.yaml", "--event", "upgrade"]));
-    assert!(code == Some(1) && report.contains("error[workload-not-restarted] StatefulSet default/copy"), "{report}");
+    let finding = "error[workload-not-restarted]: The change does not restart a workload that it affects\n    StatefulSet default/copy";
+    assert!(code == Some(1) && report.contains(finding), "{report}");
 }
 
 #[rstest]

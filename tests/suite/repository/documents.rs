@@ -61,7 +61,7 @@ fn the_page_names_the_commit_of_the_manifests(#[case] change: &str, #[case] has_
 #[rstest]
 #[case::unselected("true", 0, "till.md: 5 sections, 1 without a guarantee")]
 #[case::renumbered_and_retitled("sed -i 's/1. Access/7) access/; s/Running/Using/' till.md", 0, "✓ TILL-1")]
-#[case::gone("sed -i s/Access/Network/ till.md", 0, "warning[section-not-found] TILL-1")]
+#[case::gone("sed -i s/Access/Network/ till.md", 0, "warning[section-not-found]: Section not found\n    TILL-1")]
 #[case::repeated("echo '## 4. Access' >> till.md", 0, "repeated 2 times: till.md:3, till.md:26")]
 #[case::missing("rm till.md", 2, "till.md does not exist")]
 #[case::large("truncate -s 10M till.md", 2, "till.md is too large")]

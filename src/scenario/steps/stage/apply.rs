@@ -2,6 +2,7 @@
 
 use crate::{
     manifest::{Object, ObjectKey, Place},
+    report::NOT_STARTED,
     scenario::steps::{
         Failure, Step, needs_applications,
         stage::{Stage, assumed, changes, exporters, obstacles::needed},
@@ -105,7 +106,7 @@ impl Stage {
             let reason = reason.clone().unwrap_or_else(|| {
                 format!("nothing here stands for its image; in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}")
             });
-            self.case.subject.remark(format!("{owner}, container {container}, is not started: {reason}"));
+            self.case.subject.remark(format!("{owner}, container {container}{NOT_STARTED}{reason}"));
         }
     }
 
