@@ -7,6 +7,7 @@ use crate::{
 
 pub(super) const RULE: Rule = Rule {
     id: "stale-master-wipes-successor",
+    title: "The promoted Redis follows the old master again and loses its writes",
     category: Category::DataRisk,
     explanation: "A master that returns during a failover stays master until the Sentinels reach it. If its successor restarts in that \
         time and follows it, a full resync drops every write since the failover.",
