@@ -15,7 +15,7 @@ use crate::{
         Index, ManifestError, ManifestSet, Object, Untested,
         applications::Applications,
         compose::{Development, Names, is_for_development},
-        inventory::{Candidate, Deployment, Inventory, Kind, OnBuildError},
+        inventory::{Candidate, Deployment, Inventory, Kind, OnBuildError, installers},
         normal, partly_unknown,
         roles::Redis,
         unknowable,
@@ -135,7 +135,7 @@ impl Checker<'_> {
             if is_of_compose(set) { set.objects.iter().all(|object| !folders.contains(&folder(&object.place.file))) } else { is_alone }
         };
         inventory.deployments.into_iter().try_for_each(|deployment| self.check(deployment))?;
-        inventory.others.iter().filter(is_apart).for_each(|set| self.check_clients(set));
+        inventory.others.iter().filter(is_apart).for_each(|set| self.check_clients(set, &inventory.paths));
         let Self { config, mut predicted, readers, .. } = self;
         rules::try_advice(
             &readers,
@@ -211,9 +211,17 @@ impl Checker<'_> {
     }
 
     /// Reports the clients of a set that has no Redis.
-    fn check_clients(&mut self, set: &ManifestSet) {
+    fn check_clients(&mut self, set: &ManifestSet, paths: &[PathBuf]) {
         let index = Index::of(set);
-        let applications = Applications::without_redis(&index);
+        let mut applications = Applications::without_redis(&index);
+        if !is_of_compose(set) && !rules::without_redis(&index, &applications).is_empty() {
+            for installer in installers::below(paths) {
+                applications
+                    .connections
+                    .retain(|connection| !installer.may_serve(connection.address.split(':').next().unwrap_or_default()));
+                self.predicted.remarks.push(format!("{} installs a Redis that is in no file, and was not checked", installer.place));
+            }
+        }
         let mut findings = rules::without_redis(&index, &applications);
         let Some(path) = findings.iter().find_map(|finding| finding.place.clone()).map(|place| place.file) else { return };
         findings.iter_mut().for_each(|finding| finding.is_hint &= !self.config.all_findings);

@@ -176,7 +176,8 @@ impl Connection {
                 connection.redis = keys(&network.redis_behind(&connection.workload));
                 connection.unknown = Some("it stays inside its pod".into());
             }
-            Destination::Loopback { .. } if workload.containers().count() > 1 || configured.setting.is_in_file => return None,
+            Destination::Loopback { .. } if workload.containers().count() > 1 => return None,
+            Destination::Loopback { .. } if configured.setting.is_in_file && may_be_unused_default(network, client) => return None,
             Destination::Loopback { is_of_host: false } => {
                 connection.blame(
                     FaultKind::Host,
@@ -358,4 +359,11 @@ impl Connection {
         }
         Some((self.workload.namespace.clone(), policies::class(network.set, client, &server)))
     }
+}
+
+/// Whether an address in a mounted file may be a default that the client replaces, or has no use for.
+fn may_be_unused_default(network: &Network<'_>, client: &Client<'_>) -> bool {
+    let service = client.container.workload.object;
+    let has_variable = client.settings.iter().any(|setting| !setting.is_in_file && setting.has_product_name());
+    has_variable || client.has_hidden_settings || service.is_built() || network.dependencies(service).is_empty()
 }

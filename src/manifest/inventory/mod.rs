@@ -2,6 +2,7 @@
 
 mod candidate;
 mod fingerprint;
+pub(crate) mod installers;
 pub(crate) mod operators;
 mod plain;
 mod projects;
@@ -58,6 +59,8 @@ pub(crate) struct Inventory {
     pub(crate) without_redis: Vec<String>,
     /// The sets that were read and have no Redis. Plain files are among them only if the path has no deployment for Kubernetes.
     pub(crate) others: Vec<ManifestSet>,
+    /// Those that the user gave.
+    pub(crate) paths: Vec<PathBuf>,
 }
 
 impl Inventory {
@@ -68,7 +71,7 @@ impl Inventory {
     }
 
     pub(crate) async fn load(paths: &[PathBuf], on_error: OnBuildError, options: &LoadOptions) -> Result<Self, ManifestError> {
-        let mut inventory = Self::default();
+        let mut inventory = Self { paths: paths.iter().map(|path| path.under(options.root())).collect(), ..Self::default() };
         for group in projects::merged(paths, options.root()) {
             inventory.add(&group, Scan::of_given(&group, options)?, on_error, options).await?;
         }
