@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// One difference between a run and production. The code that causes it makes the record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Assumption {
     pub(crate) kind: Kind,
     /// What differs, in a few words: `password`.
@@ -15,12 +15,14 @@ pub struct Assumption {
 }
 
 /// The cause of a difference.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
     /// Programs of this machine ran in place of an image.
     StandIn,
-    /// A program of `images:` did.
+    /// The stand-in has a Redis whose version may not be that of the image.
+    OtherVersion,
+    /// A program of `images:` ran in place of an image.
     OwnProgram,
     /// An object that no file holds was made, or one was changed to fit the cluster.
     Invented,
@@ -41,7 +43,7 @@ pub(crate) enum Kind {
 }
 
 /// What a difference can do to a verdict about its topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Effect {
     None,
@@ -56,7 +58,7 @@ pub(crate) enum Effect {
 }
 
 /// What a verdict depends on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Topic {
     /// Every verdict has this topic.
@@ -81,6 +83,30 @@ pub(crate) enum Topic {
 impl Assumption {
     pub(crate) fn new(kind: Kind, effect: Effect, subject: impl Into<String>, text: impl Into<String>) -> Self {
         Self { kind, subject: subject.into(), text: text.into(), effect, topic: Topic::Any }
+    }
+
+    /// A difference that no verdict depends on.
+    pub(crate) fn harmless(kind: Kind, subject: impl Into<String>, text: impl Into<String>) -> Self {
+        Self::new(kind, Effect::None, subject, text)
+    }
+
+    /// A difference that can explain a failure.
+    pub(crate) fn hindering(kind: Kind, subject: impl Into<String>, text: impl Into<String>) -> Self {
+        Self::new(kind, Effect::Hinders, subject, text)
+    }
+
+    /// The same difference in an application. It takes no verdict about Redis away, and a pass that uses applications names it.
+    pub(crate) fn in_application(self) -> Self {
+        match (self.effect, self.topic) {
+            (Effect::None | Effect::Hinders, _) | (_, Topic::Capacity) => Self { effect: Effect::None, ..self },
+            (_, Topic::Kernel) => Self { effect: Effect::Helps, ..self },
+            _ => Self { effect: Effect::Helps, topic: Topic::Applications, ..self },
+        }
+    }
+
+    /// Whether a failure to which it was found to belong is no violation.
+    pub(crate) fn explains_failure(&self) -> bool {
+        hold(Claim::Failure, &[self.topic], std::slice::from_ref(self)).is_err()
     }
 
     /// Limits its effect to verdicts about this topic.

@@ -248,8 +248,7 @@ impl Session {
         if let Some(replacement) = self.provider().replacements().into_iter().find(|one| shown(&one.remark) == remark) {
             return if replacement.pull_failed { RemarkKind::FailedPull { image: replacement.image } } else { RemarkKind::StandIn };
         }
-        let is_of_runtime = self.subjects.all.iter().flat_map(|subject| subject.other_runtimes()).any(|text| shown(&text) == remark);
-        if is_of_runtime || remark == POLLED_LIMITS { RemarkKind::StandIn } else { RemarkKind::Note }
+        if remark == POLLED_LIMITS { RemarkKind::StandIn } else { RemarkKind::Note }
     }
 
     /// The run with all that a report says of it.

@@ -34,8 +34,9 @@ pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator
 }
 
 /// The records that no other section has, for a verbose report.
-pub(super) fn other_records<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Option<(&'static str, Lines<'g, 'v>)> {
-    let lines = by_sentence(guarantees, unnamed_records);
+pub(super) fn other_records<'g, 'v>(guarantees: &'g [Guarantee<'v>], remarks: &[String]) -> Option<(&'static str, Lines<'g, 'v>)> {
+    let mut lines = by_sentence(guarantees, unnamed_records);
+    lines.retain(|(_, text)| remarks.iter().all(|remark| remark != text));
     (!lines.is_empty()).then_some(("Other differences from production", lines))
 }
 

@@ -166,7 +166,7 @@ fn not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Style) {
 
 fn list_of_caveats(out: &mut String, run: &Run, verbose: bool, style: &Style) {
     let all = run.verdict.guarantees();
-    for (title, lines) in caveats::sections(&all).chain(caveats::other_records(&all).filter(|_| verbose)) {
+    for (title, lines) in caveats::sections(&all).chain(caveats::other_records(&all, &run.verdict.remarks).filter(|_| verbose)) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
         for (guarantees, text) in lines {
             let ids = sorted_ids(&guarantees);

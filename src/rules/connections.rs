@@ -181,12 +181,9 @@ pub(super) fn drafts(facts: &Facts<'_>, observation: Option<&Observation>) -> Ve
 /// A run says nothing about such a connection: its client passes the policies.
 fn left_to_plugin(connection: &Connection, observation: Option<&Observation>) -> Option<Draft> {
     let policy = connection.plugin_policy.as_ref()?;
-    let source = Source::StandIn {
-        reason: "Only its network plugin enforces that policy.".into(),
-        remedy: "Check that the policy admits the application. If it does, let a rule name its pods by their labels. \
-            `verify --with FILE` can supply such a copy."
-            .into(),
-    };
+    let remedy = "Check that the policy admits the application. If it does, let a rule name its pods by their labels. \
+            `verify --with FILE` can supply such a copy.";
+    let source = Source::left_to_plugin(&policy.title, remedy);
     let why = format!("{}: the files do not show that {} admits it", start(connection, "may not reach"), policy.title);
     let explanation = Explanation { why, ..Explanation::default() }.at(policy.place.clone()).predicted().fails(source);
     let mut draft = finding(connection, Some(FaultKind::Blocked), explanation);

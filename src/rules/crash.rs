@@ -1,7 +1,11 @@
 //! Diagnoses a container that does not start, from the kubelet's error and its log. Steps and findings both report this diagnosis.
 
-use super::{logs::message, stand_ins::StandIn};
+use super::{
+    logs::message,
+    stand_ins::{Lack, StandIn},
+};
 use crate::{
+    base::assumption::{Assumption, Kind},
     manifest::{
         Index, Maker, ManifestSet, Object, Place, Reference, Roles, Workload,
         json::{every_text, text},
@@ -31,7 +35,7 @@ pub(crate) enum Diagnosis {
     /// Its program exits or cannot run.
     Exits { cause: Cause, place: Place },
     /// The stand-in for its image lacks something.
-    StandIn { image: String, reason: String },
+    StandIn { lack: Lack, place: Place },
     /// Our own runtime failed.
     Runtime(String),
 }
@@ -50,7 +54,7 @@ impl FailedPod<'_> {
         }
         let (image, place) = image_of(self.workload, container).unwrap_or_else(|| (String::new(), self.workload.place.clone()));
         if let Some(lack) = StandIn::applied(self.applied, &image).and_then(|stand_in| stand_in.lacks_to_start(error, &self.log)) {
-            return Diagnosis::StandIn { image, reason: lack.at(&place) };
+            return Diagnosis::StandIn { lack, place };
         }
         let place = server.and_then(|server| place_of_directive(&server.config, &self.log)).unwrap_or(place);
         Diagnosis::Exits { cause, place }
@@ -79,7 +83,7 @@ pub(crate) fn is_sidecar(roles: &Roles, workload: &Object, name: &str) -> bool {
 }
 
 /// Why the kubelet's error says nothing about production: it names a key that an operator adds to a Secret of the files.
-pub(crate) fn key_of_an_operator(written: &ManifestSet, workload: &Object, error: &str) -> Option<String> {
+pub(crate) fn key_of_an_operator(written: &ManifestSet, workload: &Object, error: &str) -> Option<Assumption> {
     let index = Index::of(written);
     let makers = Maker::all_of(written);
     let references = Reference::all_of(&index, &Workload::of(workload)?);
@@ -89,7 +93,8 @@ pub(crate) fn key_of_an_operator(written: &ManifestSet, workload: &Object, error
     for reference in references {
         let Some((entry, secret)) = reference.entry.as_deref().zip(index.get(&reference.to)) else { continue };
         if !secret.has_entry(entry) && error.split([' ', '"']).any(|word| word == entry) {
-            return Some(format!("an operator adds the key {entry} to {}; pass the whole Secret with --with FILE", reference.to));
+            let text = format!("an operator adds the key {entry} to {}; pass the whole Secret with --with FILE", reference.to);
+            return Some(Assumption::hindering(Kind::Ignored, reference.to.to_string(), text));
         }
     }
     None

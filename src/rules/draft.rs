@@ -86,8 +86,10 @@ impl Draft {
             match source {
                 Source::Observed | Source::Written => {}
                 Source::Inferred(assumption) => push_new(&mut assumptions, assumption),
-                Source::StandIn { reason, remedy } => {
-                    finding.text.extend([" ", &reason]);
+                Source::Assumed { record, remedy } => {
+                    let (first, rest) = record.text.split_at_checked(1).unwrap_or(("", &record.text));
+                    finding.text.extend([" ", &first.to_uppercase(), rest, "."]);
+                    finding.assumed.push(*record);
                     finding.fix = Some(Fix::advice(remedy, true));
                 }
             }

@@ -29,19 +29,24 @@ impl From<Severity> for Impact {
 
 /// The highest severity that the weakest of these facts supports.
 pub(super) fn severity(impact: Impact, sources: &[Source]) -> Severity {
-    match (impact, sources.iter().max()) {
-        (Impact::Hint | Impact::Risk, _) | (Impact::Failure, None | Some(Source::Inferred(_))) => Severity::Warning,
-        (Impact::Unknown, _) | (Impact::Failure, Some(Source::StandIn { .. })) => Severity::Untested,
-        (Impact::Failure, Some(Source::Observed | Source::Written)) => Severity::Error,
+    let is_explained = sources.iter().any(|source| matches!(source, Source::Assumed { record, .. } if record.explains_failure()));
+    let is_guessed = sources.is_empty() || sources.iter().any(|source| matches!(source, Source::Inferred(_)));
+    match impact {
+        Impact::Hint | Impact::Risk => Severity::Warning,
+        Impact::Unknown => Severity::Untested,
+        Impact::Failure if is_explained => Severity::Untested,
+        Impact::Failure if is_guessed => Severity::Warning,
+        Impact::Failure => Severity::Error,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::assumption::{Assumption, Kind};
 
     fn stand_in() -> Source {
-        Source::StandIn { reason: String::new(), remedy: String::new() }
+        Source::assumed(Assumption::hindering(Kind::StandIn, "redis:7", "it lacks nc"), "Install nc.")
     }
 
     #[rstest::rstest]

@@ -1,6 +1,7 @@
-//! The one place that decides whether the stand-in for an image lacks what the image may have. What follows from that is not tested.
+//! Finds in logs what the stand-in for an image lacks, and makes the record of it. `base::assumption` decides what follows.
 
 use crate::{
+    base::assumption::{Assumption, Kind},
     manifest::{ImageRef, Place, Readable, Source},
     rules::{causes::meant_setting, context::Context},
     survival::{
@@ -19,10 +20,9 @@ pub(crate) struct StandIn<'a> {
     is_other_version: bool,
 }
 
-/// What a stand-in lacks. As a [`Source`] it limits the severity of a finding; a run that cannot go on ends with [`Self::at`].
+/// What a stand-in lacks.
 pub(crate) struct Lack {
-    /// `stand-in for redis:7 lacks nc`.
-    what: String,
+    pub(crate) record: Assumption,
     /// The output that shows it.
     line: String,
     remedy: String,
@@ -31,13 +31,14 @@ pub(crate) struct Lack {
 impl Lack {
     /// Why the container at this place was not tested, and the remedy.
     pub(crate) fn at(&self, place: &Place) -> String {
-        format!("the {}: {}, at {place}. {}", self.what, self.line, self.remedy)
+        format!("{}: {}, at {place}. {}", self.record.text, self.line, self.remedy)
     }
 }
 
 impl From<Lack> for Source {
-    fn from(Lack { what, remedy, .. }: Lack) -> Self {
-        Self::StandIn { reason: format!("The {what}, which the image may have."), remedy }
+    fn from(Lack { mut record, remedy, .. }: Lack) -> Self {
+        record.text.push_str(", which the image may have");
+        Self::assumed(record, remedy)
     }
 }
 
@@ -104,7 +105,8 @@ impl<'a> StandIn<'a> {
 
     fn lack(self, what: &str, line: &str) -> Lack {
         let remedy = "Run with access to the registry, or name a program under `images:` in the config file.".to_owned();
-        Lack { what: format!("stand-in for {} lacks {what}", self.image), line: line.to_owned(), remedy }
+        let record = Assumption::hindering(Kind::StandIn, self.image, format!("the stand-in for {} lacks {what}", self.image));
+        Lack { record, line: line.to_owned(), remedy }
     }
 }
 
@@ -127,10 +129,9 @@ fn plugin_policy(context: &Context<'_>) -> Option<Source> {
     let is_apart = context.is(&[ClusterSplit, NoMaster, ReplicaNotSynced, SentinelWithoutMaster, SentinelWithoutPeers, SeveralMasters]);
     let may_wait_for_a_peer = context.is(&[ProblemKind::NotReady]) && context.facts.is_replicated();
     let lacks_dns = context.crash().is_some_and(|crash| Logged::UnresolvedMaster.is_in(&crash.text));
-    (is_apart || may_wait_for_a_peer || lacks_dns).then(|| Source::StandIn {
-        reason: format!("A NetworkPolicy isolates Redis, and {why}."),
-        remedy: "Pass a NetworkPolicy that allows the same traffic with `--with FILE`.".into(),
-    })
+    let record = Assumption::hindering(Kind::Ignored, "a policy", format!("a NetworkPolicy isolates Redis, and {why}"));
+    let remedy = "Pass a NetworkPolicy that allows the same traffic with `--with FILE`.";
+    (is_apart || may_wait_for_a_peer || lacks_dns).then(|| Source::assumed(record, remedy))
 }
 
 /// A tool that a probe or a hook of the server that is down does not find.

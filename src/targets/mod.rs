@@ -28,7 +28,10 @@ mod schedulable;
 pub(crate) mod status;
 
 use crate::{
-    base::{assumption::Assumption, wait::TimedOut},
+    base::{
+        assumption::{Assumption, Kind},
+        wait::TimedOut,
+    },
     manifest::{Object, ObjectKey, Place},
 };
 pub(crate) use accepted::{Refusal, apply_accepted, strategy_patch};
@@ -207,10 +210,20 @@ pub struct Applied {
 }
 
 impl Applied {
-    /// The remark that another version of Redis runs for this image.
+    /// Adds a record that reports also show as a remark.
+    fn announce(&mut self, record: Assumption) {
+        self.remarks.push(record.text.clone());
+        self.assumed.push(record);
+    }
+
+    /// The text of the record that another version of Redis runs for this image.
     pub(crate) fn other_version(&self, image: &str) -> Option<&String> {
-        let start = format!("{image}: Redis ");
-        self.remarks.iter().find(|remark| remark.starts_with(&start))
+        self.assumed.iter().find(|record| record.kind == Kind::OtherVersion && record.subject == image).map(|record| &record.text)
+    }
+
+    /// Whether the stand-in may be newer than the image. A tag such as `7` means the latest 7.x, unless a digest pins it.
+    pub(crate) fn may_run_later_version(&self, image: &str) -> bool {
+        self.other_version(image).is_some() || self.stand_ins.contains(image) && image.contains('@')
     }
 
     /// The container, if it is not started.

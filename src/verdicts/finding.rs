@@ -2,6 +2,7 @@
 
 pub use crate::survival::Severity;
 use crate::{
+    base::assumption::Assumption,
     manifest::{ObjectKey, Place},
     survival::Event,
 };
@@ -64,6 +65,9 @@ pub struct Finding {
     /// The container or the template, if the line to edit is in a config file or in values. `accept` may name their files too.
     #[serde(skip)]
     pub(crate) related: Vec<Place>,
+    /// The records that it rests on. Reports list them with those of its scenario.
+    #[serde(skip)]
+    pub(crate) assumed: Vec<Assumption>,
 }
 
 /// Why a guarantee was not tried.

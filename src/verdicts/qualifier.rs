@@ -15,6 +15,8 @@ pub(crate) enum Qualifier {
     NotAsked { member: String, reason: String },
     /// The run added this to the manifests, such as `password`.
     Added { what: String },
+    /// The run took something out of this part of the manifests, such as `environment`.
+    Changed { what: String },
     /// The run took out this container, which crashes.
     WithoutContainer { container: String },
     /// A copy of the manifests ran, in which the run had repaired a fault.
@@ -35,11 +37,12 @@ impl Qualifier {
             Kind::WithoutContainer => return Self::WithoutContainer { container: subject },
             Kind::RepairedCopy => return Self::RepairedCopy,
             Kind::Shortened => return Self::Shortened { by: subject },
-            Kind::Removed => format!("in a variant without a part of the {subject}"),
+            Kind::Removed => return Self::Changed { what: subject },
             Kind::Ignored => format!("ignoring {subject}"),
             Kind::MoreNodes => format!("on {subject}"),
             Kind::OwnProgram => format!("with a program in place of {subject}"),
-            Kind::StandIn | Kind::Invented | Kind::UnconfirmedVariant | Kind::NotAsked | Kind::LostFiles | Kind::Repeated => {
+            Kind::LostFiles => format!("with {subject} reset"),
+            Kind::StandIn | Kind::OtherVersion | Kind::Invented | Kind::UnconfirmedVariant | Kind::NotAsked | Kind::Repeated => {
                 format!("assuming {subject}")
             }
         };
@@ -100,9 +103,14 @@ fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<Strin
     let (mut added, mut containers, mut members, mut is_repaired) = (Vec::new(), Vec::new(), Vec::new(), false);
     let mut settings = Vec::new();
     let mut others = Vec::new();
+    let mut verb = "added";
     for qualifier in qualifiers {
         let (names, name) = match qualifier {
             Qualifier::Added { what } => (&mut added, what),
+            Qualifier::Changed { what } => {
+                verb = "changed";
+                (&mut added, what)
+            }
             Qualifier::WithoutContainer { container } => (&mut containers, container),
             Qualifier::NotAsked { member, .. } => (&mut members, member),
             Qualifier::Shortened { by } => (&mut settings, by),
@@ -119,7 +127,7 @@ fn phrases<'q>(qualifiers: impl IntoIterator<Item = &'q Qualifier>) -> Vec<Strin
     let plural = if containers.len() > 1 { "s" } else { "" };
     let phrases = [
         is_repaired.then(|| "on a repaired copy".to_owned()),
-        listed(&added).map(|added| format!("in a variant with the {added} that the run added")),
+        listed(&added).map(|added| format!("in a variant with the {added} that the run {verb}")),
         listed(&containers).map(|containers| format!("without the container{plural} {containers}")),
         listed(&settings).map(|by| format!("judged by {by} and a shortened run")),
         listed(&others),
@@ -160,6 +168,13 @@ mod tests {
             guarantee.qualifiers(),
             ["in a variant with the password, TLS and policy that the run added", "without the container stats"]
         );
+    }
+
+    #[test]
+    fn additions_and_removals_share_one_phrase() {
+        let changes = [(Kind::Removed, "environment"), (Kind::Added, "environment"), (Kind::Added, "password")];
+        let qualifiers = changes.map(|(kind, what)| Qualifier::of(&Assumption::new(kind, Effect::Helps, what, "")));
+        assert_eq!(phrases(&qualifiers), ["in a variant with the environment and password that the run changed"]);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! How a fact is known. The weakest fact of a finding limits its severity.
 
+use crate::base::assumption::{Assumption, Kind};
+
 /// The source of a fact, the strongest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Source {
@@ -10,11 +12,20 @@ pub(crate) enum Source {
     Written,
     /// Inferred from a name, a convention or an absence. The text completes "This assumes that …".
     Inferred(String),
-    /// Seen in a run, and possibly caused by this machine or a stand-in. Both texts are sentences.
-    StandIn { reason: String, remedy: String },
+    /// Possibly caused by a difference between a run and production. The remedy is a sentence.
+    Assumed { record: Box<Assumption>, remedy: String },
 }
 
 impl Source {
+    pub(crate) fn assumed(record: Assumption, remedy: impl Into<String>) -> Self {
+        Self::Assumed { record: Box::new(record), remedy: remedy.into() }
+    }
+
+    /// No run enforces this policy of a network plugin.
+    pub(crate) fn left_to_plugin(policy: &str, remedy: &str) -> Self {
+        Self::assumed(Assumption::hindering(Kind::Ignored, policy, "only its network plugin enforces that policy"), remedy)
+    }
+
     pub(crate) fn inferred(assumption: impl Into<String>) -> Self {
         Self::Inferred(assumption.into())
     }

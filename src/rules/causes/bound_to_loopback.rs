@@ -1,6 +1,7 @@
 //! Redis listens only inside its own pod.
 
 use crate::{
+    base::assumption::{Assumption, Kind},
     manifest::{Source, compose::is_loopback, roles::Server},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::view::State,
@@ -22,10 +23,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.member().filter(|member| context.is_down() && matches!(member.state, State::Silent(_)))?;
     let explanation = explain(context.server())?;
     Some(if has_local_clients(context.facts, context.server()) {
-        explanation.rests_on(Source::StandIn {
-            reason: "Its own clients may reach it there, but the test client has another address.".into(),
-            remedy: "Test a copy with `bind 0.0.0.0`.".into(),
-        })
+        let text = "its own clients may reach it there, but the test client has another address";
+        explanation
+            .rests_on(Source::assumed(Assumption::hindering(Kind::Invented, "the test client", text), "Test a copy with `bind 0.0.0.0`."))
     } else {
         explanation
     })

@@ -47,10 +47,8 @@ pub(in crate::rules) fn undecided(facts: &Facts<'_>) -> Option<Draft> {
     let mut open = facts.usage.undecided_links.iter();
     let policy = &open.find(|link| links(facts).iter().any(|(from, to)| from.id == link.from && to.id == link.to))?.policy;
     let why = format!("the servers may not reach each other: the files do not show that {} admits them", policy.title);
-    let source = Source::StandIn {
-        reason: "Only its network plugin enforces that policy.".into(),
-        remedy: "Check that the policy admits the replicas and Sentinels. If it does, let a rule name their pods by their labels.".into(),
-    };
+    let remedy = "Check that the policy admits the replicas and Sentinels. If it does, let a rule name their pods by their labels.";
+    let source = Source::left_to_plugin(&policy.title, remedy);
     Some(Draft::new(&RULE, facts.warn(why).at(policy.place.clone()).predicted().fails(source)))
 }
 

@@ -101,11 +101,6 @@ impl Places {
         self.provider.patience()
     }
 
-    /// Whether the target has reported a stand-in for this image.
-    pub(crate) fn replaces(&self, image: &str) -> bool {
-        self.provider.replacements().iter().any(|replacement| replacement.image == image)
-    }
-
     /// Where a case runs.
     ///
     /// # Errors

@@ -101,8 +101,6 @@ pub struct Subject {
     /// Replaces the list of `releases`, once operators have run.
     untested: Option<Vec<Untested>>,
     remarks: std::sync::Mutex<BTreeSet<String>>,
-    /// Those of the remarks that say that another container runtime is used.
-    other_runtimes: std::sync::Mutex<BTreeSet<String>>,
     crashes: std::sync::Mutex<Vec<Crash>>,
     first_starts: std::sync::Mutex<FirstStarts>,
     pub(crate) starts: Starts,
@@ -157,7 +155,6 @@ impl Subject {
             rendered: Mutex::default(),
             releases: OnceLock::new(),
             remarks: std::sync::Mutex::default(),
-            other_runtimes: std::sync::Mutex::default(),
             crashes: std::sync::Mutex::default(),
             first_starts: std::sync::Mutex::default(),
             starts: Starts::default(),
@@ -179,14 +176,6 @@ impl Subject {
     #[must_use]
     pub fn remarks(&self) -> Vec<String> {
         self.remarks.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
-    }
-
-    pub(crate) fn note_other_runtimes(&self, remarks: Vec<String>) {
-        self.other_runtimes.lock().unwrap_or_else(PoisonError::into_inner).extend(remarks);
-    }
-
-    pub(crate) fn other_runtimes(&self) -> BTreeSet<String> {
-        self.other_runtimes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Remembers a crash, so that later scenarios can leave the exporter out.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind},
+        assumption::{Assumption, Kind},
         wait::{pause, watched},
     },
     report::{
@@ -194,6 +194,18 @@ fn require_mutation(case: &Case, world: &World, end: &mut End) {
     }
 }
 
+/// The records of the steps, of the findings, and of a repetition.
+fn all_records(world: &mut World, result: &ScenarioResult) -> Vec<Assumption> {
+    let of_event = result.survival.iter().flat_map(|survival| &survival.details.findings);
+    for finding in result.findings.iter().chain(of_event) {
+        world.stage.assumed.extend(finding.assumed.iter().cloned());
+    }
+    if let Some(why) = &result.retried {
+        world.stage.assumed.add(Assumption::harmless(Kind::Repeated, "attempt", format!("the scenario ran again: {why}")));
+    }
+    assumed::records(&world.stage)
+}
+
 /// Adds how the scenario ended, what its steps have left in the world, and the advice.
 fn complete_result(case: &Case, world: &mut World, end: End, result: &mut ScenarioResult) {
     let advice = end.failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
@@ -201,11 +213,8 @@ fn complete_result(case: &Case, world: &mut World, end: End, result: &mut Scenar
     if end.is_due_to(Circumstance::Assumption) {
         judge::discard_event(world);
     }
+    world.stage.assumed.extend(end.failure.as_ref().and_then(Failure::record).cloned());
     end.add_to(result);
-    result.assumed = assumed::records(&world.stage);
-    if let Some(why) = &result.retried {
-        result.assumed.push(Assumption::new(Kind::Repeated, Effect::None, "attempt", format!("the scenario ran again: {why}")));
-    }
     blocking::mark(slice::from_ref(case), slice::from_mut(result));
     result.evidence = Some(world.evidence().folder().to_path_buf());
     result.notes = world.notes();
@@ -216,5 +225,6 @@ fn complete_result(case: &Case, world: &mut World, end: End, result: &mut Scenar
     if let Some(survival) = &mut result.survival {
         survival.details.old_do_not_run = old_do_not_run;
     }
+    result.assumed = all_records(world, result);
     answer::complete(case, result, advice);
 }

@@ -1,7 +1,7 @@
 //! Why a step did not pass: violated, unsupported, skipped or inconclusive.
 
 use crate::{
-    base::wait::TimedOut,
+    base::{assumption::Assumption, wait::TimedOut},
     manifest::{ManifestError, Place},
     targets::{Capability, TargetError, Unsupported},
     verdicts::{
@@ -27,6 +27,8 @@ pub struct Failure {
     /// Acknowledged writes are missing, which no repetition excuses.
     has_loss: bool,
     circumstance: Option<Circumstance>,
+    /// The difference from production that explains it.
+    record: Option<Box<Assumption>>,
 }
 
 /// Why a failure says nothing about the deployment under test.
@@ -49,7 +51,7 @@ pub(crate) enum Circumstance {
 #[derive(Clone, Debug)]
 enum Why {
     Violated(String),
-    Unsupported(Unsupported),
+    Unsupported(Box<Unsupported>),
     Skipped(String),
     Broken(String),
 }
@@ -123,8 +125,10 @@ impl Failure {
 
     /// The same failure, whose text begins with the step or the line in which it happened.
     pub(super) fn within(mut self, step: &str) -> Self {
-        let (Why::Violated(text) | Why::Skipped(text) | Why::Broken(text) | Why::Unsupported(Unsupported { reason: text, .. })) =
-            &mut self.why;
+        let text = match &mut self.why {
+            Why::Violated(text) | Why::Skipped(text) | Why::Broken(text) => text,
+            Why::Unsupported(unsupported) => &mut unsupported.reason,
+        };
         text.insert_str(0, &format!("{step}: "));
         self
     }
@@ -145,6 +149,7 @@ impl Failure {
             is_blocked: false,
             has_loss: false,
             circumstance: None,
+            record: None,
         }
     }
 
@@ -277,7 +282,7 @@ impl Failure {
 
     /// Whether the step needed a container of this image that was not started.
     pub(super) fn lacks_program(&self, image: &str) -> bool {
-        matches!(&self.why, Why::Unsupported(Unsupported { capability: Capability::Program(lacked), .. }) if lacked == image)
+        matches!(&self.why, Why::Unsupported(unsupported) if unsupported.capability == Capability::Program(image.into()))
     }
 
     /// The step is inconclusive.
@@ -290,7 +295,19 @@ impl Failure {
         Self::broken(format!("{earlier} must prepare for this step, but had already run; put both in one call of `step`"))
     }
 
-    /// Skips a violation that rests on a guess.
+    /// Holds it against a record that is about this failure alone. The result of the scenario lists that record.
+    #[must_use]
+    pub(crate) fn held_against(self, record: Option<Assumption>) -> Self {
+        let Some(record) = record.filter(Assumption::explains_failure) else { return self };
+        let skipped = self.in_doubt(Some(record.text.clone()), Why::Skipped);
+        Self { record: skipped.record.or_else(|| Some(Box::new(record))), ..skipped }
+    }
+
+    pub(crate) fn record(&self) -> Option<&Assumption> {
+        self.record.as_deref()
+    }
+
+    /// Skips a violation that only keeps the scenario from being set up. A difference from production needs a record instead.
     #[must_use]
     pub fn unless(self, doubt: Option<String>) -> Self {
         self.in_doubt(doubt, Why::Skipped)
@@ -318,7 +335,7 @@ impl Failure {
 
     /// The target cannot do it.
     pub fn unsupported(capability: Capability, reason: impl Into<String>) -> Self {
-        Self::of(Why::Unsupported(Unsupported { capability, reason: reason.into() }))
+        Unsupported { capability, reason: reason.into() }.into()
     }
 
     /// The outcome of a scenario that ended with this at the step.
@@ -326,7 +343,7 @@ impl Failure {
     pub fn at(self, step: String) -> Outcome {
         match self.why {
             Why::Violated(message) => Outcome::Failed { step, message },
-            Why::Unsupported(Unsupported { capability, reason }) => Outcome::Unsupported { capability, reason },
+            Why::Unsupported(unsupported) => Outcome::Unsupported { capability: unsupported.capability, reason: unsupported.reason },
             Why::Skipped(reason) => Outcome::Skipped { reason },
             Why::Broken(message) => Outcome::Broken { step, message },
         }
@@ -350,7 +367,7 @@ fn chain(error: impl Into<anyhow::Error>) -> String {
 impl From<TargetError> for Failure {
     fn from(error: TargetError) -> Self {
         match error {
-            TargetError::Unsupported(unsupported) => Self::of(Why::Unsupported(unsupported)),
+            TargetError::Unsupported(unsupported) => unsupported.into(),
             // What an API server refuses, a team cannot deploy.
             refused @ TargetError::Refused { .. } => Self::violated(chain(refused)),
             other => Self::broken(chain(other)),
@@ -360,7 +377,7 @@ impl From<TargetError> for Failure {
 
 impl From<Unsupported> for Failure {
     fn from(unsupported: Unsupported) -> Self {
-        Self::of(Why::Unsupported(unsupported))
+        Self::of(Why::Unsupported(Box::new(unsupported)))
     }
 }
 

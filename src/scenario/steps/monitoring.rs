@@ -110,10 +110,11 @@ impl Stage {
     }
 
     /// Why a query may miss its series through no fault of its own.
-    fn doubt_about_labels(&self) -> Step<Option<String>> {
+    fn record_of_labels(&self) -> Step<Option<Assumption>> {
         let set = self.set()?;
         let is_unscraped = self.exporters()?.iter().any(|exporter| monitored(&set, exporter).is_err());
-        Ok(is_unscraped.then(|| "no ServiceMonitor scrapes the exporter, so the labels of its series are unknown".to_owned()))
+        let text = "no ServiceMonitor scrapes the exporter, so the labels of its series are unknown";
+        Ok(is_unscraped.then(|| Assumption::hindering(Kind::Invented, "labels", text)))
     }
 
     /// No alert may fire on these simulated metrics until `end`. `change` gives the fix for one that does.
@@ -136,23 +137,23 @@ impl Stage {
         let failure = failure.unwrap_or_else(|| Failure::violated(format!("no alert fires, and no metric of these pods shows {what}")));
         // A new alert belongs beside the others.
         let failure = if failure.places().is_empty() { failure.pointing_to(Some(rules[0].place.clone())) } else { failure };
-        Err(failure.unless(self.doubt_about_silence(&rules, course)?))
+        Err(failure.held_against(self.record_of_silence(&rules, course)?))
     }
 
     /// Why alerts that are silent here may fire in a cluster.
-    fn doubt_about_silence(&self, rules: &[Rule], course: &Course) -> Step<Option<String>> {
+    fn record_of_silence(&self, rules: &[Rule], course: &Course) -> Step<Option<Assumption>> {
         // By name, so that an alert with a wrong label is found too.
         let watches = |rule: &&Rule| rule.selectors.iter().any(|selector| course.changed().any(|series| series.name() == selector.name()));
         let watching: Vec<&Rule> = rules.iter().filter(|rule| rule.is_alert).filter(watches).collect();
         if !watching.is_empty() {
             let mut selectors = watching.iter().flat_map(|alert| &alert.selectors);
             let misses_series = selectors.any(|selector| !course.series().any(|series| selector.finds(series)));
-            return Ok(self.doubt_about_labels()?.filter(|_| misses_series));
+            return Ok(self.record_of_labels()?.filter(|_| misses_series));
         }
         // An alert may watch the same thing through a metric that is not simulated.
         let is_unknown = |name: &&str| name.starts_with("redis_") && course.series().all(|series| series.name() != *name);
         let unknown = rules.iter().flat_map(|rule| &rule.selectors).map(Selector::name).find(is_unknown);
-        Ok(unknown.map(|name| format!("a rule reads {name}, which is not simulated")))
+        Ok(unknown.map(|name| Assumption::hindering(Kind::Ignored, name, format!("a rule reads {name}, which is not simulated"))))
     }
 }
 
@@ -308,8 +309,8 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
         let wrong = wrong_labels(who, place, selector, shown.iter());
         failures.push(Failure::all(wrong.into_iter().map(Failure::from)).err().unwrap_or(unknown));
     }
-    let doubt = world.stage.doubt_about_labels()?;
-    Failure::all(failures).map_err(|failure| failure.unless(doubt))?;
+    let record = world.stage.record_of_labels()?;
+    Failure::all(failures).map_err(|failure| failure.held_against(record))?;
     let is_client_scraped = scrapes_more_than(world.stage.set()?.as_ref(), &world.stage.exporters()?[0]);
     for (who, _, selector) in elsewhere.iter().filter(|(.., selector)| !shown.iter().any(|sample| selector.finds(sample))) {
         let why =
@@ -378,8 +379,8 @@ async fn each_alert_can_fire(world: &mut World) -> Step {
             .fixed_by(format!("Correct the `expr` of {}, or remove the alert.", alert.name));
         failures.push(Failure::all(wrong.map(Failure::from)).err().unwrap_or(never));
     }
-    let doubt = world.stage.doubt_about_labels()?;
-    Failure::all(failures).map_err(|failure| failure.unless(doubt))
+    let record = world.stage.record_of_labels()?;
+    Failure::all(failures).map_err(|failure| failure.held_against(record))
 }
 
 /// Finds the Grafana dashboard with this uid, in a ConfigMap or a nearby `grafana` folder, and checks its queries with `promtool`.

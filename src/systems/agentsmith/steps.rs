@@ -1,7 +1,10 @@
 //! Steps about jobs on the bus: the dispatcher takes them, reports them, and ends their streams.
 
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::{Assumption, Kind},
+        wait::{Look, Until},
+    },
     manifest::{ManifestSet, ObjectKey, Place, Workload},
     scenario::steps::{
         Failure, Step, World,
@@ -82,8 +85,9 @@ fn stray_address(set: &ManifestSet) -> Option<Place> {
 async fn the_dispatcher_is_ready(world: &mut World) -> Step {
     let Dispatcher { workload, url, client } = dispatcher(world).await?;
     let is_example = world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == workload);
-    let misfit = is_example.then(|| format!("our example dispatcher ran in the place of {workload}"));
-    world.stage.ready_pods(&workload, |_| Ok(true)).await.map_err(|failure| failure.unless(misfit))?;
+    let text = format!("our example dispatcher ran in the place of {workload}");
+    let record = is_example.then(|| Assumption::hindering(Kind::StandIn, workload.to_string(), text));
+    world.stage.ready_pods(&workload, |_| Ok(true)).await.map_err(|failure| failure.held_against(record))?;
     // Ready is not yet reachable: its Service learns of it a moment later.
     let request = HttpRequest { method: "GET".into(), url, ..HttpRequest::default() };
     let answer = Until::within(world.stage.default_timeout()).met::<_, Failure, _>(format!("{workload} to answer"), || async {

@@ -1,7 +1,10 @@
 //! Starts a program of `images` in a container whose `command` names a program of the image.
 
 use super::Programs;
-use crate::manifest::{Container, Object, Workload, json};
+use crate::{
+    base::assumption::{Assumption, Effect, Kind, Topic},
+    manifest::{Container, Object, Workload, json},
+};
 use serde_json::Value;
 use std::path::Path;
 
@@ -10,7 +13,8 @@ const LAUNCHERS: &str = "bun bundle celery deno dotnet flask gunicorn java node 
 
 impl Programs {
     /// Puts the configured program in the place of the first word of each `command` that needs the image.
-    pub(in crate::targets) fn replace_commands(&self, object: &Object, outgoing: &mut Value) {
+    pub(in crate::targets) fn replace_commands(&self, object: &Object, outgoing: &mut Value) -> Vec<Assumption> {
+        let mut records = Vec::new();
         // An init container must end, and the program is usually a server.
         for container in Workload::of(object).iter().flat_map(Workload::containers).filter(|container| !container.init) {
             // A cluster pulls a published image, whatever stands in for it here.
@@ -19,10 +23,16 @@ impl Programs {
             let Some(name) = chosen.and_then(|chosen| chosen.program.file_name()?.to_str()) else { continue };
             if needs_image(&container, name)
                 && let Some(first) = outgoing.pointer_mut(&format!("{}/command/0", container.pointer))
+                && *first != name
             {
+                let text = format!("{name} of `images:` ran in place of the command {first} of {}", object.subject());
+                records.push(
+                    Assumption::new(Kind::OwnProgram, Effect::Helps, json::text(container.json, "/image"), text).about(Topic::Applications),
+                );
                 *first = name.into();
             }
         }
+        records
     }
 }
 
@@ -69,7 +79,9 @@ mod tests {
         let words = |line: &str| json!(Vec::from_iter(line.split(' ')));
         let container = json!({"image": "shop:1", "command": words(written), "volumeMounts": [{"mountPath": "/scripts"}]});
         let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [container]}});
-        Programs::none().with("shop", "/opt/shop-api").replace_commands(&Object::made(pod.clone(), Place::default()), &mut pod);
+        let records =
+            Programs::none().with("shop", "/opt/shop-api").replace_commands(&Object::made(pod.clone(), Place::default()), &mut pod);
         assert_eq!(pod["spec"]["containers"][0]["command"], words(started));
+        assert_eq!(records.is_empty(), written == started);
     }
 }

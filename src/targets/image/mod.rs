@@ -15,10 +15,11 @@ mod postgres;
 mod redis;
 mod reference;
 mod registry;
-pub(in crate::targets) mod shell;
+pub(crate) mod shell;
 pub(in crate::targets) mod skeleton;
 
 use crate::{
+    base::assumption::{Assumption, Kind},
     manifest::ImageRef,
     plan::{built_in::BuiltIns, example_server::ExampleServer},
     targets::{
@@ -221,6 +222,12 @@ impl Programs {
         let replacement = Replacement { image: image.to_owned(), remark: remark.clone(), pull_failed: reason.is_some() };
         self.replacements.lock().unwrap_or_else(PoisonError::into_inner).insert(replacement);
         Some(remark)
+    }
+
+    /// The same as a record.
+    pub(in crate::targets) fn record(&self, image: &str) -> Option<Assumption> {
+        let kind = if self.redis_for(&ImageRef::parse(image)).is_some() { Kind::OtherVersion } else { Kind::StandIn };
+        Some(Assumption::harmless(kind, image, self.replacement(image)?))
     }
 
     pub(crate) fn replacements(&self) -> Vec<Replacement> {

@@ -2,6 +2,7 @@
 
 use super::{Image, base, reference::repository};
 use crate::manifest::ImageRef;
+use serde_json::Value;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -26,8 +27,16 @@ pub(super) fn shell(image: &ImageRef) -> Image {
     Image { programs, command: vec!["sh".into()], ..base() }
 }
 
+/// The tools of BusyBox for a pod of Alpine, given its spec and the data of the ConfigMaps beside it.
+pub(crate) fn applets_for<'v>(scripts: impl Iterator<Item = &'v Value>) -> &'static BTreeMap<String, PathBuf> {
+    static NONE: BTreeMap<String, PathBuf> = BTreeMap::new();
+    // Only Alpine's C library knows `\d`. The stand-in has a `grep` for that, which the shell of a static BusyBox would pass over.
+    let needs_own_grep = |script: String| script.contains("grep") && script.contains(r"\\d");
+    if applets().is_empty() || scripts.map(Value::to_string).any(needs_own_grep) { &NONE } else { applets() }
+}
+
 /// The tools that the busybox of this machine plays; none where there is no busybox.
-pub(in crate::targets) fn applets() -> &'static BTreeMap<String, PathBuf> {
+fn applets() -> &'static BTreeMap<String, PathBuf> {
     static APPLETS: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
     APPLETS.get_or_init(|| {
         let Ok(busybox) = which::which("busybox") else { return BTreeMap::new() };

@@ -10,7 +10,10 @@ use super::{
     scenario::Scenario,
 };
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::{self, Assumption},
+        wait::{Look, Until},
+    },
     manifest::{Container, Object, Place, Workload, json},
     targets::{Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram, image::Programs},
 };
@@ -37,9 +40,9 @@ impl Scenario {
             self.put(&Object::made(namespace, Place::default()), &BTreeSet::new(), &mut applied).await?;
         }
         // Tried before the set is there, whose own policies would stand in the way.
-        let (remarks, judged) = join(self.not_enforced(objects), self.judge_images(objects, &mut applied)).await;
+        let (records, judged) = join(self.not_enforced(objects), self.judge_images(objects, &mut applied)).await;
         judged?;
-        applied.remarks.extend(remarks);
+        records.into_iter().for_each(|record| applied.announce(record));
         let absent = applied.without_program.iter().map(|without| without.image.clone()).collect();
         // What others live in or name comes first; everything else may be in any order.
         let rank = |object: &&Object| match object.kind() {
@@ -64,16 +67,16 @@ impl Scenario {
     }
 
     /// What the API server takes and nobody carries out.
-    async fn not_enforced(&self, objects: &[Object]) -> Vec<String> {
-        let remarks = objects.iter().map(|object| async move {
+    async fn not_enforced(&self, objects: &[Object]) -> Vec<Assumption> {
+        let records = objects.iter().map(|object| async move {
             let tried = match (object.group(), object.kind()) {
                 ("networking.k8s.io", "NetworkPolicy") => self.cluster.policies().await,
                 ("policy", "PodDisruptionBudget") => self.cluster.budgets().await,
                 _ => return None,
             };
-            remark(tried).map(|remark| format!("{} at {}: {remark}", object.key(), object.place))
+            remark(tried).map(|remark| ignored(object, remark))
         });
-        join_all(remarks).await.into_iter().flatten().collect()
+        join_all(records).await.into_iter().flatten().collect()
     }
 
     async fn put(&self, object: &Object, absent: &BTreeSet<String>, applied: &mut Applied) -> Result<(), TargetError> {
@@ -84,14 +87,14 @@ impl Scenario {
                 let reason = format!("no matches for kind \"{}\" in version \"{version}\"", key.kind);
                 return Err(TargetError::Refused { key, place: object.place_of("/apiVersion"), reason });
             }
-            applied.remarks.push(format!("{key} at {}: this cluster does not know {version}, so that it is left out", object.place));
+            applied.announce(ignored(object, format!("this cluster does not know {version}, so that it is left out")));
             return Ok(());
         };
         let mut outgoing = self.names.outgoing(object.json.clone(), kind.namespaced);
         if let Some(workload) = Workload::of(object) {
             if self.cluster.given.nodes.is_some() {
                 use_imported_images(&mut outgoing.object, &workload);
-                self.cluster.programs.replace_commands(object, &mut outgoing.object);
+                applied.assumed.extend(self.cluster.programs.replace_commands(object, &mut outgoing.object));
             }
             leave_out(&mut outgoing.object, &workload, absent);
         }
@@ -108,7 +111,7 @@ impl Scenario {
             let left = "it is not made, nor its labels: the run has namespace";
             // One that stands in no file was never to be made as it is written.
             if !object.place.file.as_os_str().is_empty() {
-                applied.remarks.push(format!("{key} at {}: {left} {name}", object.place));
+                applied.announce(ignored(object, format!("{left} {name}")));
             }
             return Ok(());
         }
@@ -217,7 +220,10 @@ impl Scenario {
         for (container, image, there) in judged {
             let owner = container.workload.object.key();
             match there {
-                Ok(fixture) => applied.fixtures.extend(fixture.map(|program| Fixture { owner, program: program.to_owned() })),
+                Ok(fixture) => {
+                    applied.fixtures.extend(fixture.map(|program| Fixture { owner, program: program.to_owned() }));
+                    self.cluster.record_origin(image, fixture.is_some(), applied);
+                }
                 Err(reason) if Programs::is_redis(image) => {
                     return Err(Unsupported { capability: Capability::Program(image.into()), reason }.into());
                 }
@@ -231,6 +237,10 @@ impl Scenario {
         applied.without_program.dedup();
         Ok(())
     }
+}
+
+fn ignored(object: &Object, why: impl std::fmt::Display) -> Assumption {
+    Assumption::harmless(assumption::Kind::Ignored, object.subject(), format!("{} at {}: {why}", object.key(), object.place))
 }
 
 /// With `Always`, the default for `latest` and for no tag, the kubelet would ask a registry in place of the image that the run imported.

@@ -61,6 +61,15 @@ pub trait Source: Send + Sync {
     /// The image is here, and the cluster does not take it.
     async fn bring(&self, image: &str, stand_in: Option<Image>) -> anyhow::Result<Result<(), String>>;
 
+    /// Whether the image that was brought under this name is one that the command `image` has made.
+    ///
+    /// # Errors
+    /// Docker does not answer.
+    #[doc(hidden)]
+    async fn has_stand_in(&self, _image: &str) -> anyhow::Result<bool> {
+        Ok(false)
+    }
+
     /// Pauses a node for the rest of the run.
     ///
     /// # Errors

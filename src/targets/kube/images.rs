@@ -10,7 +10,7 @@ use crate::{
     base::wait::Look,
     manifest::{ImageRef, Object, Place},
     targets::{
-        Capability, TargetError, Unsupported,
+        Applied, Capability, TargetError, Unsupported,
         image::{Programs, is_without_registries},
         status::{ContainerState, ContainerStatus, container_spec},
     },
@@ -68,7 +68,24 @@ impl Cluster {
             self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).push(image.to_owned());
             return Ok(self.source.bring(image, Some(stand_in)).await.map_err(failed)?.map(|()| None));
         }
+        if brought.is_ok() && Programs::is_published(image) && self.source.has_stand_in(image).await.map_err(failed)? {
+            self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).push(image.to_owned());
+        }
         Ok(brought.map(|()| fixture))
+    }
+
+    /// Records whether the nodes have the image itself or a stand-in. Of an existing cluster that is unknown.
+    pub(super) fn record_origin(&self, image: &str, is_fixture: bool, applied: &mut Applied) {
+        if self.given.nodes.is_none() {
+            return;
+        }
+        let is_configured = !Programs::is_published(image) && self.programs.image(image).is_ok_and(|found| found.fixture.is_none());
+        if is_fixture || is_configured || self.stand_ins().iter().any(|known| known == image) {
+            applied.stand_ins.insert(image.to_owned());
+            applied.assumed.extend(self.programs.record(image));
+        } else {
+            applied.pulled.insert(image.to_owned());
+        }
     }
 
     /// The published images that were made from programs of this machine.

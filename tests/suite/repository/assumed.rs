@@ -36,6 +36,7 @@ fn an_ordinary_redis_has_its_records_only_in_json() {
 #[case::a_module_that_the_image_lacks_too("redis:7.0", "JSON.SET a $ []", "the answer is \"OK\"", 1, "unknown command")]
 #[case::a_command_that_the_image_lacks("redis:6.2", "EXPIRETIME a", "the answer is \"-2\"", 4, "has EXPIRETIME")]
 #[case::the_version("redis:6.2", "INFO server", "the field \"redis_version\" of the answer is at least 7", 4, "its own version")]
+#[case::more_than_the_tag_says("redis:7", "INFO server", "the answer does not contain \"redis_version:7.4\"", 4, "its own version")]
 #[case::any_other_field("redis:6.2", "INFO server", "the field \"tcp_port\" of the answer is \"6379\"", 0, "OWN-1")]
 fn a_stand_in_answers_only_for_what_it_shares_with_its_image(
     #[case] image: &str,
@@ -85,6 +86,72 @@ fn a_program_in_place_of_an_application_is_named() {
     let manifests = compose("redis:7.0", "") + "  shop: {image: 'shop:1', command: '600', stop_grace_period: 0s}\n";
     let steps = "Given Redis runs\nWhen the command \"echo a\" is run in the workload \"shop\"\nThen the answer is \"a\"";
     verify(&manifests, steps, "images: {'shop:1': /bin/sleep}").is(0, &["with a program in place of shop:1"]);
+}
+
+#[rstest]
+#[case::its_command("entrypoint: [/app/serve, '600']", "in place of the command \"/app/serve\"")]
+#[case::a_field("command: '600', read_only: true", "ignoring `read_only` of shop")]
+fn a_change_of_an_application_is_named_only_where_a_step_uses_one(#[case] fields: &str, #[case] words: &str) {
+    let manifests = format!("{}  shop: {{image: 'shop:1', stop_grace_period: 0s, {fields}}}\n", compose("redis:7.0", ""));
+    let config = "images: {'shop:1': /bin/sleep}";
+    let steps = "Given Redis runs\nWhen the command \"echo a\" is run in the workload \"shop\"\nThen the answer is \"a\"";
+    verify(&manifests, steps, config).is(0, &[words]);
+    let of_redis = verify(&manifests, &format!("Given Redis runs\n{PING}"), config);
+    assert!(!of_redis.output.contains(words), "{}", of_redis.output);
+}
+
+#[test]
+fn a_tool_that_alpine_lacks_is_named() {
+    let manifests = compose("redis:7.0-alpine", "command: [sh, -c, 'bash -c true && exec redis-server']");
+    verify(&manifests, &format!("Given Redis runs\n{PING}"), "").is(0, &["assuming this machine's `bash`"]);
+}
+
+#[test]
+fn what_a_stand_in_lacks_to_start_is_a_record() {
+    let repository = Repository::of(&[("compose.yaml", &compose("redis:7.0", "command: --loadmodule /usr/lib/none.so"))]);
+    repository.run("verify . --event pod-deleted --format json").is(4, &["\"the stand-in for redis:7.0 lacks a module\"", "\"hinders\""]);
+}
+
+#[test]
+fn a_privileged_sidecar_is_named() {
+    let pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\nspec:\n  containers:
+  - {name: redis, image: 'redis:7', securityContext: {runAsUser: 999, runAsNonRoot: true, allowPrivilegeEscalation: false}}
+  - {name: tuner, image: busybox, securityContext: {privileged: true}}\n";
+    let steps = "Given the manifests\nThen Redis must not run as root and must not escalate its privileges";
+    verify(pod, steps, "").is(0, &["in part", "the privileged container tuner"]);
+}
+
+#[rstest]
+#[case::docker_would_fail("mkdir /tmp/a && touch /tmp/a/b", 0)]
+#[case::docker_would_keep_the_data("[ -f /tmp/a/b ] || rm -rf /data/*; mkdir -p /tmp/a; touch /tmp/a/b", 4)]
+fn a_fault_names_the_files_that_docker_would_keep(#[case] script: &str, #[case] exit: i32) {
+    let manifests = compose("redis:7.0", &format!("command: [sh, -c, '{script} && exec redis-server --appendonly yes']"));
+    let steps = "Given Redis runs\nAnd clients have written keys\nWhen Redis is killed\nThen no acknowledged writes are lost";
+    verify(&manifests, steps, "").is(exit, &["would also keep /tmp/a/b"]);
+    let repository = Repository::of(&[("compose.yaml", &manifests)]);
+    on_one_line(repository.run("verify . --event container-killed")).is(exit, &["would also keep /tmp/a/b"]);
+}
+
+#[rstest]
+#[case::its_only_address("depends_on: [redis]", true)]
+#[case::a_default_that_a_variable_replaces("depends_on: [redis], environment: {REDIS_URL: 'redis://redis'}", false)]
+#[case::no_client("restart: always", false)]
+fn localhost_in_a_mounted_file(#[case] fields: &str, #[case] is_named: bool) {
+    let project = format!("{}  web: {{image: 'web:1', volumes: ['./web:/etc/web'], {fields}}}\n", compose("redis:7.0", ""));
+    let answer =
+        Repository::of(&[("compose.yaml", &project), ("web/settings.yml", "redis:\n  url: redis://localhost:6379\n")]).run("check");
+    assert_eq!(answer.output.contains("localhost"), is_named, "{}", answer.output);
+}
+
+#[rstest]
+#[case("shop", false)]
+#[case("blog", true)]
+fn a_script_may_install_the_redis_of_a_client(#[case] release: &str, #[case] is_missing: bool) {
+    let web = "apiVersion: v1\nkind: Pod\nmetadata: {name: web}\nspec:
+  containers: [{name: web, image: 'web:1', env: [{name: REDIS_URL, value: 'redis://shop-redis-master'}]}]\n";
+    let script = format!("helm install {release} bitnami/redis\n");
+    let answer = Repository::of(&[("compose.yaml", &compose("redis:7.0", "")), ("k8s/web.yaml", web), ("deploy.sh", &script)]).run("check");
+    assert_eq!(answer.output.contains("client-host-not-found"), is_missing, "{}", answer.output);
 }
 
 #[rstest]

@@ -33,6 +33,21 @@ impl<'s> Script<'s> {
         containers.map(|container| Self::read(set, &links, &container, &mut written)).collect()
     }
 
+    /// The commands of one container: those of its start, its hooks and its probes.
+    pub(crate) fn all_commands(set: &Index<'_>, container: &Container<'s>) -> Vec<Command> {
+        let guard = Guard::default();
+        let links = ServiceLinks::of(set.all);
+        let environment = environment::variables_within(&guard, set, container);
+        let files = mounted::files(set, container);
+        let mut written = Written::new();
+        let (mut reader, entered) = program::reader(&links, container, &environment, &files, &mut written, &guard);
+        let mut commands = reader.list_commands(entered.words);
+        for field in ["lifecycle/postStart", "lifecycle/preStop", "startupProbe", "readinessProbe", "livenessProbe"] {
+            commands.extend(reader.list_commands(handler(container, field)));
+        }
+        commands
+    }
+
     fn read(set: &Index<'_>, links: &ServiceLinks<'_>, container: &Container<'s>, written: &mut Written) -> Self {
         let guard = Guard::default();
         let environment = environment::variables_within(&guard, set, container);
@@ -40,9 +55,9 @@ impl<'s> Script<'s> {
         let (mut reader, entered) = program::reader(links, container, &environment, &files, written, &guard);
         let start = reader.list_commands(entered.words);
         let launches = std::mem::take(&mut reader.servers);
-        let post_start = reader.list_commands(hook(container, "postStart"));
+        let post_start = reader.list_commands(handler(container, "lifecycle/postStart"));
         let may_run_any = entered.configures || !reader.hidden.is_empty();
-        let pre_stop = reader.list_commands(hook(container, "preStop"));
+        let pre_stop = reader.list_commands(handler(container, "lifecycle/preStop"));
         let scripts = files.iter().filter(|file| is_script(file) && (may_run_any || is_named(file, &start)));
         let possible = scripts.flat_map(|file| commands_of_file(&mut reader, file)).collect();
         let files = files.iter().filter(|file| !is_script(file)).cloned().collect();
@@ -74,8 +89,9 @@ impl<'s> Script<'s> {
     }
 }
 
-fn hook(container: &Container<'_>, name: &str) -> Vec<Word> {
-    let words = container.items(&format!("lifecycle/{name}/exec/command"));
+/// The words of a hook or a probe.
+fn handler(container: &Container<'_>, field: &str) -> Vec<Word> {
+    let words = container.items(&format!("{field}/exec/command"));
     words.filter_map(|(at, word)| Some((word.as_str()?.to_owned(), container.workload.object.place_of(&at)))).collect()
 }
 

@@ -49,11 +49,6 @@ pub struct Completed {
 /// What needs nothing stays as it is, and a completed set needs nothing more. References that look like typing errors are left alone.
 #[must_use]
 pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed {
-    complete_with_runtimes(set, surroundings).0
-}
-
-/// The same, with those of its remarks that say that another container runtime is used.
-pub(crate) fn complete_with_runtimes(set: &ManifestSet, surroundings: &Surroundings<'_>) -> (Completed, Vec<String>) {
     let mut draft = Draft::new(set.clone(), surroundings);
     volumes::replace(&mut draft);
     exported::clean(&mut draft);
@@ -66,7 +61,7 @@ pub(crate) fn complete_with_runtimes(set: &ManifestSet, surroundings: &Surroundi
     // Of an operator's objects only what it would make was of use, unless that operator runs.
     let operated: Vec<ObjectKey> = draft.set.objects.iter().filter_map(Object::made_for).collect();
     draft.set.objects.retain(|object| is_built_in(object.api_version()) || operated.contains(&object.key()));
-    (Completed { set: draft.set, remarks: draft.remarks }, draft.other_runtimes)
+    Completed { set: draft.set, remarks: draft.remarks }
 }
 
 /// A set on its way, with its objects by key.
@@ -75,12 +70,11 @@ struct Draft<'a> {
     index: BTreeMap<ObjectKey, usize>,
     surroundings: &'a Surroundings<'a>,
     remarks: Vec<String>,
-    other_runtimes: Vec<String>,
 }
 
 impl<'a> Draft<'a> {
     fn new(set: ManifestSet, surroundings: &'a Surroundings<'a>) -> Self {
-        let mut draft = Self { set, index: BTreeMap::new(), surroundings, remarks: Vec::new(), other_runtimes: Vec::new() };
+        let mut draft = Self { set, index: BTreeMap::new(), surroundings, remarks: Vec::new() };
         draft.reindex();
         draft
     }

@@ -53,7 +53,6 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
     }
     for (name, places) in runtimes {
         let remark = format!("RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its place", spots(&places));
-        draft.other_runtimes.push(remark.clone());
         draft.remark(remark);
     }
 }

@@ -28,6 +28,8 @@ const WITHOUT_EFFECT: &str = "annotations attach cgroup cpu_count cpu_percent cp
 
 /// The prefix of the annotations of ignored fields. Each has a digest of its value, so that `gate` sees a change.
 const IGNORED: &str = "ignored.redis-conformance.io/";
+/// The prefix of the locations of such fields in a service that is no Redis or Sentinel.
+const IGNORED_IN_APPLICATION: &str = "ignored-in-application/";
 /// The key for another service that changes the data or the persistence of Redis at each `up`. A run does not repeat that.
 const SETUP: &str = "setup-by-client";
 /// Redis has fewer threads and child processes than this.
@@ -46,6 +48,19 @@ struct Ignored {
 }
 
 impl Ignored {
+    /// The value in this service, if it needs a record.
+    fn value<'s>(&self, service: &'s Value) -> Option<&'s Value> {
+        let value = service.pointer(&format!("/{}", field_of(self.key).replace('.', "/")))?;
+        let is_empty = value.is_null() || *value == false || value.as_array().is_some_and(Vec::is_empty);
+        (!is_empty && (self.matters)(value)).then_some(value)
+    }
+
+    fn record(&self, subject: String, service: &Object, place: &Place) -> Assumption {
+        let remedy = if matches!(self.effect, Effect::Decides | Effect::Hinders) { "; test a copy that does without it" } else { "" };
+        let text = format!("{} of {} ({place}) is ignored here{remedy}", self.name(), service.service_name());
+        Assumption::new(Kind::Ignored, self.effect, subject, text).about(self.topic)
+    }
+
     fn name(&self) -> String {
         if self.key == SETUP { "another service's setup".to_owned() } else { format!("`{}`", field_of(self.key)) }
     }
@@ -106,6 +121,19 @@ const RECORDED: &[Ignored] = &[
     always("uts", Effect::None, Topic::Any),
     Ignored { matters: |name| name != "local", ..always("volume_driver", Effect::Helps, Topic::Any) },
 ];
+
+/// These are enforced only for a Redis or Sentinel.
+const RECORDED_IN_APPLICATION: &[Ignored] = &[
+    always("cap_add", Effect::Hinders, Topic::Start),
+    always("cap_drop", Effect::Helps, Topic::Any),
+    Ignored { matters: awaits_completion, ..always("depends_on", Effect::Helps, Topic::Start) },
+    always("group_add", Effect::Hinders, Topic::Start),
+    always("read_only-root", Effect::Helps, Topic::Any),
+];
+
+fn awaits_completion(dependencies: &Value) -> bool {
+    map(dependencies, "").values().any(|needs| needs["condition"] == "service_completed_successfully")
+}
 
 /// `deploy.replicas` for the key of a row.
 fn field_of(key: &str) -> &str {
@@ -220,9 +248,7 @@ impl Project {
         let services = &self.model["services"];
         let service = &services[name];
         for row in RECORDED {
-            let value = service.pointer(&format!("/{}", field_of(row.key).replace('.', "/"))).unwrap_or(&Value::Null);
-            let is_empty = value.is_null() || *value == false || value.as_array().is_some_and(Vec::is_empty);
-            if !is_empty && (row.matters)(value) {
+            if let Some(value) = row.value(service) {
                 self.ignore(object, row.key, value);
             }
         }
@@ -249,6 +275,16 @@ impl Project {
         }
     }
 
+    /// Records what the run ignores of any other service.
+    pub(super) fn record_ignored_in_application(&self, object: &mut Object) {
+        let name = object.service_name().to_owned();
+        let service = &self.model["services"][&name];
+        for row in RECORDED.iter().chain(RECORDED_IN_APPLICATION).filter(|row| row.value(service).is_some()) {
+            let place = self.place(&name, &field_of(row.key).replace('.', "/"), "");
+            object.places.insert(format!("{IGNORED_IN_APPLICATION}{}", row.key), place);
+        }
+    }
+
     /// Gives a service the record with this key.
     pub(super) fn ignore(&self, object: &mut Object, key: &str, value: &Value) {
         let annotation = format!("{IGNORED}{key}");
@@ -264,16 +300,20 @@ impl Object {
         rows.iter().filter_map(|row| Some((row, self.places.get(&format!("{IGNORED}{}", row.key))?)))
     }
 
-    /// The records of a Redis or Sentinel of a Compose file.
-    pub(crate) fn ignored_fields(&self) -> Vec<Assumption> {
+    /// The records of a Compose service that is no Redis or Sentinel. Their effects are those on the service itself.
+    pub(crate) fn ignored_fields_of_application(&self) -> Vec<Assumption> {
         let mut records = Vec::new();
-        for (row, place) in self.ignored_rows() {
-            let field = row.name();
-            let remedy = if matches!(row.effect, Effect::Decides | Effect::Hinders) { "; test a copy that does without it" } else { "" };
-            let text = format!("{field} of {} ({place}) is ignored here{remedy}", self.service_name());
-            records.push(Assumption::new(Kind::Ignored, row.effect, field, text).about(row.topic));
+        for row in RECORDED.iter().chain(RECORDED_IN_APPLICATION).filter(|_| self.is_of_compose()) {
+            if let Some(place) = self.places.get(&format!("{IGNORED_IN_APPLICATION}{}", row.key)) {
+                records.push(row.record(format!("{} of {}", row.name(), self.service_name()), self, place));
+            }
         }
         records
+    }
+
+    /// The records of a Redis or Sentinel of a Compose file.
+    pub(crate) fn ignored_fields(&self) -> Vec<Assumption> {
+        self.ignored_rows().map(|(row, place)| row.record(row.name(), self, place)).collect()
     }
 
     /// The same as remarks of its manifest set.

@@ -308,6 +308,11 @@ impl Project {
                 object.set_obstacle(place, reason);
             }
         }
+        for object in set.objects.iter_mut().filter(|object| object.kind() == "Deployment") {
+            if roles.servers().all(|server| server.id.workload.name != object.name()) {
+                self.record_ignored_in_application(object);
+            }
+        }
         for redis in &roles.redis {
             self.around(&mut set, redis);
             if let Some(claim) = storage::claim_for_mixed_folder(&mut set, redis) {

@@ -22,6 +22,7 @@ use crate::{
     survival,
     survival::{
         fault::FaultError,
+        own_files,
         run::{FaultKind, Goal, Run, Victim},
     },
     verdicts::history::{Event, EventKind, Limit, Span},
@@ -117,11 +118,16 @@ impl World {
 }
 
 pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultKind) -> Step {
+    let mut lost_files = Vec::new();
     let inject = async |run: &Run| {
         if matches!(victim, Victim::Redis | Victim::Master) && run.has_faults() && !run.has_lasting_fault() {
             run.await_masters(None).await?;
         }
-        Box::pin(run.inject_fault(kind, &run.choose(victim).await?)).await?;
+        let victims = run.choose(victim).await?;
+        if matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::Stop | FaultKind::LoseNode) {
+            lost_files = Box::pin(own_files::lost_by(run, &victims)).await?;
+        }
+        Box::pin(run.inject_fault(kind, &victims)).await?;
         Ok(run.update_fault(|fault| (fault.outlived_grace, fault.was_graceful)))
     };
     // The built-in documents expect that the pod stays away. A team's scenario may be about the operator that replaces it.
@@ -134,6 +140,7 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
     // A Compose service that is stopped keeps its container.
     let like = if kind == FaultKind::Stop && world.stage.redis()?.of_compose { FaultKind::Kill } else { kind };
     let (outlived_grace, was_graceful) = world.inject_with(Some(like.event()), inject).await?;
+    world.stage.assumed.extend(lost_files);
     if was_graceful {
         world.not_asked("a crash".into(), "was not tested: this cluster can only end the pod gracefully");
     }

@@ -197,6 +197,12 @@ declare!(redis_must_not_run_as_root: Implies("the Redis container has 'false' at
 #[then("Redis must not run as root and must not escalate its privileges")]
 async fn redis_must_not_run_as_root(world: &mut World) -> Step {
     let (workload, redis) = redis(world)?;
+    for container in Workload::of(&workload).iter().flat_map(Workload::containers) {
+        if container.name() != redis.container && container.json["securityContext"]["privileged"] == true {
+            let why = format!("({}) is in the pod of Redis, and only Redis was checked", workload.place_of(&container.pointer));
+            world.not_asked(format!("the privileged container {}", container.name()), &why);
+        }
+    }
     let pod = format!("{}/spec/securityContext/runAsNonRoot", redis.template);
     let own = format!("{}/securityContext/runAsNonRoot", redis.container_pointer());
     let non_root = workload.json.pointer(&own).or_else(|| workload.json.pointer(&pod));

@@ -1,7 +1,10 @@
 //! Steps about a master, its replicas and the Sentinels that watch them.
 
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::{Assumption, Effect, Kind},
+        wait::{Look, Until},
+    },
     scenario::steps::{Failure, Step, World, stage::obstacles::missing_image, survival::diagnose},
     survival::{
         replies,
@@ -192,11 +195,19 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
     let image = world.stage.redis_object()?.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
     // A program of this machine may run in place of the image, with another version. One that the user chose is judged as it is.
     let is_chosen = Programs::is_configured(&world.stage.case.subject.config.images, &image);
-    let stands_in = id.image.base() == "redis" && !is_chosen && !world.stage.applied()?.pulled.contains(&image);
-    if let Some(tag) = id.image.tag.filter(|tag| stands_in && is_before(tag, &wanted)) {
+    let applied = world.stage.applied()?;
+    let is_redis = id.image.base() == "redis";
+    let stands_in = !is_chosen && (applied.stand_ins.contains(&image) || is_redis && !applied.pulled.contains(&image));
+    let tag = id.image.tag.as_deref().filter(|_| is_redis).unwrap_or_default();
+    if stands_in && is_before(tag, &wanted) {
         return Err(Failure::violated(format!("the image is Redis {tag}")).pointing_to(world.stage.place_of_field("/image")));
     }
-    let doubt = stands_in.then(|| format!("{image} was not pulled, so its version is unknown"));
+    let text = format!("{image} was not pulled, so its version is unknown");
+    let record = stands_in.then(|| Assumption::hindering(Kind::OtherVersion, &image, text));
+    let is_shown_by_tag = numbers(tag.split('-').next().unwrap_or_default()) >= numbers(&wanted);
+    if !is_shown_by_tag && applied.may_run_later_version(&image) {
+        world.stage.assumed.extend(record.clone().map(|record| Assumption { effect: Effect::Decides, ..record }));
+    }
     let mut failures = Vec::new();
     for member in world.every_redis().await? {
         let info = world.command(&member.endpoint, &["INFO", "server"]).await?;
@@ -204,7 +215,7 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
         let version = version.ok_or_else(|| Failure::broken(format!("{} does not report its version", member.name)))?.to_owned();
         if numbers(&version) < numbers(&wanted) {
             let place = world.stage.place_of_field("/image");
-            failures.push(Failure::violated(format!("{} is Redis {version}", member.name)).pointing_to(place).unless(doubt.clone()));
+            failures.push(Failure::violated(format!("{} is Redis {version}", member.name)).pointing_to(place).held_against(record.clone()));
         }
         world.stage.note(format!("Redis {version}"));
     }

@@ -48,7 +48,7 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
     if exchange.was_sent_alone && patience(world, Some(&check)).is_zero() {
         return Err(Failure::unforeseen("the request"));
     }
-    super::stand_in::record(world, &exchange.answers);
+    super::stand_in::record(world, &exchange.answers, Some(&check));
     let judged = match wait {
         Wait::No => exchange.fits(&check, world),
         Wait::Within(limit) => Box::pin(exchange.repeat_until(&check, limit, world)).await,

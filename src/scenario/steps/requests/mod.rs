@@ -16,6 +16,7 @@ mod lines;
 mod message;
 mod object;
 mod part;
+mod question;
 mod readings;
 mod redis;
 pub(crate) mod saw;

@@ -106,7 +106,7 @@ impl Request {
         let sending = self.repeated(&legs, target.as_ref(), patience);
         let mut answers = if workloads.is_empty() { sending.await? } else { world.stage.while_these_start(&workloads, sending).await? };
         keys::mark_unknown(world, &mut answers);
-        super::stand_in::record(world, &answers);
+        super::stand_in::record(world, &answers, None);
         // A key may expire between the scan and its command.
         if matches!(self.repetition, Repetition::EachKey(_)) {
             answers.retain(|answer| answer.value.has_parts() || answer.origin.kind.meaning().special(&answer.text) != Some(NO_SUCH_KEY));

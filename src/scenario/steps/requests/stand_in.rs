@@ -2,6 +2,7 @@
 
 use super::{
     answer::{Answer, Kind as Request},
+    question::{Question, Version},
     typed::NIL,
 };
 use crate::{
@@ -10,20 +11,16 @@ use crate::{
     scenario::steps::{
         World,
         stage::{Stage, assumed},
-        words::Command,
+        words::{Check, Command},
     },
 };
-
-/// Words of a request or a check that ask for a parameter of the kernel, or for what follows from one.
-const OF_KERNEL: [&str; 7] = ["/proc/", "/sys/", "sysctl", "ulimit", "maxclients", "somaxconn", "tcp backlog"];
-const OF_VERSION: [&str; 7] =
-    ["redis_version", "valkey_version", "server_name", "-server --version", "-server -v", "-cli --version", "\"version\""];
 
 /// The image of Redis, for which programs of this machine run.
 struct StandIn {
     written: String,
     image: ImageRef,
     is_other_version: bool,
+    may_be_later: bool,
 }
 
 impl StandIn {
@@ -31,7 +28,12 @@ impl StandIn {
         let id = stage.redis().ok()?.role.server.id;
         let written = stage.set().ok()?.get(&id.workload)?.str_at(&format!("{}/image", id.pointer))?.to_owned();
         let applied = stage.applied().ok().filter(|applied| assumed::is_stand_in(stage, applied, &written))?;
-        Some(Self { is_other_version: applied.other_version(&written).is_some(), written, image: id.image })
+        Some(Self {
+            is_other_version: applied.other_version(&written).is_some(),
+            may_be_later: applied.may_run_later_version(&written),
+            written,
+            image: id.image,
+        })
     }
 
     fn record(&self, effect: Effect, difference: &str) -> Assumption {
@@ -64,9 +66,12 @@ impl StandIn {
         may_be_new_option.then(|| self.record(Effect::Hinders, "has another version, which may lack an option of this command"))
     }
 
-    /// A tag such as `7` stands for a later version than the stand-in may have.
-    fn of_version(&self) -> Assumption {
-        self.record(if self.is_other_version { Effect::Decides } else { Effect::Hinders }, "reports its own version")
+    /// A pass counts only if it is true of each version that the tag can stand for.
+    fn of_version(&self, asked: Version) -> Assumption {
+        let tag = self.image.tag.as_deref().unwrap_or_default();
+        let is_shown_by_tag = !self.is_other_version && asked.numbers <= Version::numbers_in(tag.split('-').next().unwrap_or_default());
+        let holds_for_image = is_shown_by_tag || asked.is_minimum && !self.may_be_later;
+        self.record(if holds_for_image { Effect::Hinders } else { Effect::Decides }, "reports its own version")
     }
 }
 
@@ -77,13 +82,13 @@ fn unknown_name(text: &str) -> Option<String> {
 }
 
 /// Call it for the step that gets these answers, and for each step that checks them.
-pub(super) fn record(world: &mut World, answers: &[Answer]) {
+pub(super) fn record(world: &mut World, answers: &[Answer], check: Option<&Check>) {
     let is_of_server =
         |answer: &&Answer| matches!(answer.origin.kind, Request::Command(_) | Request::Script(_) | Request::Setting(_) | Request::Log);
     let answers: Vec<&Answer> = answers.iter().filter(is_of_server).collect();
-    let Some(step) = world.stage.case.scenario.steps.get(world.step).filter(|_| !answers.is_empty()) else { return };
-    let asked = step.value.to_lowercase();
-    if OF_KERNEL.iter().any(|word| asked.contains(word)) {
+    let Some(first) = answers.first() else { return };
+    let question = Question::of(&first.origin.kind, check);
+    if question.is_about_kernel() {
         world.stage.assumed.touch(Topic::Kernel);
     }
     if answers.iter().any(|answer| matches!(answer.origin.kind, Request::Script(_)) && answer.status.is_error()) {
@@ -91,10 +96,7 @@ pub(super) fn record(world: &mut World, answers: &[Answer]) {
     }
     let Some(stand_in) = StandIn::of(&world.stage) else { return };
     let mut records: Vec<Assumption> = answers.iter().filter_map(|answer| stand_in.of_answer(answer)).collect();
-    let is_report = |answer: &&Answer| answer.origin.kind.is("INFO HELLO") || matches!(answer.origin.kind, Request::Script(_));
-    if OF_VERSION.iter().any(|word| asked.contains(word)) && answers.iter().any(is_report) {
-        records.push(stand_in.of_version());
-    }
+    records.extend(question.version(&first.text).map(|asked| stand_in.of_version(asked)));
     if !records.is_empty() {
         world.stage.assumed.touch(Topic::Version);
     }

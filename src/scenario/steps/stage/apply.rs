@@ -1,6 +1,7 @@
 //! Applies objects, and before them what they use and no file holds.
 
 use crate::{
+    base::assumption::{Assumption, Kind},
     manifest::{Object, ObjectKey, Place},
     report::NOT_STARTED,
     scenario::steps::{
@@ -68,7 +69,8 @@ impl Stage {
             if key == *required {
                 return Err(Failure::from(TargetError::Refused { key, place: place.clone(), reason }).standing_at([place]));
             }
-            self.case.subject.remark(format!("{key} ({place}) was left out, because the API server refuses it: {reason}"));
+            let text = format!("{key} ({place}) was left out, because the API server refuses it: {reason}");
+            assumed::announce(self, Assumption::harmless(Kind::Removed, key.to_string(), text));
             self.refused.push(Refusal { key, place, reason });
         }
         self.was_applied(&applied, &all);
@@ -145,7 +147,7 @@ impl Stage {
             if self.has(objects, "Namespace", name).await? {
                 continue;
             }
-            self.case.subject.remark(format!("namespace {name} is in no file; it was made for this run"));
+            assumed::announce(self, made_for_run(format!("namespace {name}")));
             let json = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
             made.push(Object::made(json, Place::default()));
         }
@@ -163,7 +165,7 @@ impl Stage {
                 continue;
             }
             self.target().await?.capability(crate::targets::Capability::StorageClasses).await?;
-            self.case.subject.remark(format!("storage class {name} is in no file; it was made for this run"));
+            assumed::announce(self, made_for_run(format!("storage class {name}")));
             made.push(self.class(name).await?);
         }
         Ok(made)
@@ -179,6 +181,11 @@ impl Stage {
         });
         Ok(Object::made(json, Place::default()))
     }
+}
+
+fn made_for_run(subject: String) -> Assumption {
+    let text = format!("{subject} is in no file; it was made for this run");
+    Assumption::harmless(Kind::Invented, subject, text)
 }
 
 /// The storage classes that claims and templates of claims name.

@@ -4,7 +4,10 @@ use crate::{
     base::assumption::{Assumption, Claim, Effect, Kind, Topic, hold},
     manifest::{Container, Object, Workload, json::text, roles::Volume},
     rules::push_new,
-    scenario::steps::{Circumstance, Failure, Step, needs_applications, stage::Stage},
+    scenario::steps::{
+        Circumstance, Failure, Step, needs_applications,
+        stage::{Stage, tools},
+    },
     survival::run::peers,
     targets::{Applied, image::Programs},
     verdicts::Qualifier,
@@ -45,6 +48,12 @@ impl Assumed {
     }
 }
 
+/// Adds a record that reports also show as a remark.
+pub(crate) fn announce(stage: &mut Stage, record: Assumption) {
+    stage.case.subject.remark(&record.text);
+    stage.assumed.add(record);
+}
+
 /// All records so far.
 pub(crate) fn records(stage: &Stage) -> Vec<Assumption> {
     let mut all = Vec::new();
@@ -74,7 +83,7 @@ pub(crate) fn hold_pass(stage: &Stage) -> Step<Vec<Qualifier>> {
 pub(crate) fn hold_failure(stage: &Stage, failure: Failure, is_of_start: bool) -> Failure {
     let topics = if is_of_start { vec![Topic::Start] } else { topics_of_steps(stage) };
     match hold(Claim::Failure, &topics, &records(stage)) {
-        Err(record) if failure.is_violation() => failure.unless(Some(record.text.clone())).due_to(Some(Circumstance::Assumption)),
+        Err(record) if failure.is_violation() => failure.held_against(Some(record.clone())).due_to(Some(Circumstance::Assumption)),
         _ => failure,
     }
 }
@@ -104,17 +113,19 @@ fn topics_of_steps(stage: &Stage) -> Vec<Topic> {
 
 /// Whether programs of this machine run in place of the image, without the user having chosen them.
 pub(crate) fn is_stand_in(stage: &Stage, applied: &Applied, image: &str) -> bool {
-    let is_replaced = applied.stand_ins.contains(image) || stage.places.replaces(image);
-    is_replaced && !Programs::is_configured(&stage.case.subject.config.images, image)
+    applied.stand_ins.contains(image) && !Programs::is_configured(&stage.case.subject.config.images, image)
 }
 
 /// The records that follow from applying these objects.
-pub(super) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -> Vec<Assumption> {
+pub(crate) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -> Vec<Assumption> {
     let mut records = applied.assumed.clone();
     for container in objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers()) {
         records.extend(of_image(stage, applied, &container));
     }
-    let (Ok(roles), Ok(redis)) = (stage.roles(), stage.redis()) else { return records };
+    for object in objects.iter().filter(|object| applied.without_program.iter().all(|without| without.owner != object.key())) {
+        records.extend(object.ignored_fields_of_application().into_iter().map(Assumption::in_application));
+    }
+    let (Ok(set), Ok(roles), Ok(redis)) = (stage.set(), stage.roles(), stage.redis()) else { return records };
     let servers = if stage.case.tagged_event().is_some() {
         peers(&roles, &redis.role).into_iter().map(|(server, _)| server).collect()
     } else {
@@ -122,6 +133,11 @@ pub(super) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -
     };
     for object in objects.iter().filter(|object| servers.iter().any(|server| server.id.workload == object.key())) {
         records.extend(object.ignored_fields());
+        for container in Workload::of(object).iter().flat_map(Workload::containers) {
+            if is_stand_in(stage, applied, text(container.json, "/image")) {
+                records.extend(tools::record(&set, &container));
+            }
+        }
     }
     let id = &redis.role.server.id;
     let Some(container) = objects.iter().find(|object| object.key() == id.workload).and_then(|object| object.at(&id.pointer)) else {
@@ -140,14 +156,9 @@ pub(super) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -
 fn of_image(stage: &Stage, applied: &Applied, container: &Container<'_>) -> Option<Assumption> {
     let image = text(container.json, "/image");
     if is_stand_in(stage, applied, image) {
-        let program = container.json["command"][0].as_str().unwrap_or_else(|| text(container.json, "/args/0"));
-        if container.image().is_official() && container.image().is_alpine() && program.rsplit('/').next() == Some("bash") {
-            let text = format!("{image} has no bash, and its stand-in has; use `sh`, or run with access to the registry");
-            return Some(Assumption::new(Kind::StandIn, Effect::Decides, image, text));
-        }
         return Some(Assumption::new(Kind::StandIn, Effect::None, image, format!("programs of this machine ran in place of {image}")));
     }
-    if !applied.stand_ins.contains(image) && !stage.places.replaces(image) {
+    if !applied.stand_ins.contains(image) {
         return None;
     }
     let is_server = stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.image == container.image()));

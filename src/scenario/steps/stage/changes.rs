@@ -2,19 +2,20 @@
 
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
-    manifest::{Difference, Index, ManifestSet, Object, Roles},
+    manifest::{Difference, Index, ManifestSet, Object, Roles, Workload, mentions_redis},
 };
 use serde_json::Value;
 
 /// The name of the volume and the folder that the variant `tls` adds.
 const OF_TLS: &str = "redis-conformance-tls";
 /// Fields by a part of their pointer, each with its name in a report. The first that fits counts.
-const FIELDS: [(&str, &str); 9] = [
+const FIELDS: [(&str, &str); 10] = [
     ("/spec/replicas", "replica count"),
     ("/storageClassName", "storage class"),
     ("/spec/strategy", "strategy"),
     ("/securityContext", "security context"),
     ("/env", "environment"),
+    ("/enableServiceLinks", "environment"),
     ("/emptyDir", "emptyDir"),
     ("/volume", "volume"),
     ("Probe/", "probe"),
@@ -55,9 +56,20 @@ pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<A
             Some(known) if known.json != object.json => format!("{} was changed to fit this cluster", object.subject()),
             Some(_) => continue,
         };
-        records.push(Assumption::new(Kind::Invented, Effect::None, object.subject(), text));
+        records.push(Assumption::harmless(Kind::Invented, object.subject(), text));
+        records.extend(written.get(&object.key()).and_then(of_runtime));
     }
     records
+}
+
+/// Every pod runs in the usual container runtime.
+fn of_runtime(written: &Object) -> Option<Assumption> {
+    let workload = Workload::of(written)?;
+    let name = written.str_at(&format!("{}/runtimeClassName", workload.pod_spec()))?;
+    let text = format!("{} asks for the RuntimeClass {name}, and the usual runtime ran in its place", written.subject());
+    let record = Assumption::new(Kind::Ignored, Effect::Helps, "`runtimeClassName`", text);
+    let has_redis = workload.containers().any(|container| mentions_redis(&container.image().repository));
+    Some(if has_redis { record } else { record.in_application() })
 }
 
 fn of_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {

@@ -2,7 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until, watched},
-    manifest::{Object, ObjectKey, Roles, Workload},
+    manifest::{Object, ObjectKey, Place, Roles, Workload},
     rules::{
         Lack, StandIn,
         crash::{Diagnosis, FailedPod, end_of, image_of, key_of_an_operator},
@@ -76,7 +76,7 @@ impl Stage {
                         if Logged::Started.is_in(&log) {
                             started.borrow_mut().insert(container);
                         } else if let Some(lack) = repeated_miss(stand_in, &log) {
-                            return Ok(Look::Ready(Failure::unsupported(Capability::Program(image), lack.at(&place))));
+                            return Ok(Look::Ready(needs_image(lack, &place)));
                         }
                     }
                 }
@@ -99,7 +99,7 @@ impl Stage {
         let failed = FailedPod { workload: object, roles: &roles, applied: &applied, obstacle, log };
         match failed.diagnose() {
             Diagnosis::Runtime(text) => Failure::broken(text),
-            Diagnosis::StandIn { image, reason } => Failure::unsupported(Capability::Program(image), reason),
+            Diagnosis::StandIn { lack, place } => needs_image(lack, &place),
             // A complete set has stand-ins for what it needs from outside, so there a missing object is a mistake.
             Diagnosis::NotCreated { cause, place } if obstacle.missing && !self.is_complete => {
                 let text = format!("{}, at {place}; add what is missing to the manifests", cause.text);
@@ -107,14 +107,14 @@ impl Stage {
             }
             Diagnosis::NotCreated { cause, place } => {
                 let written = self.case.subject.manifests().await.ok();
-                let doubt = written.and_then(|written| key_of_an_operator(&written, object, &obstacle.words));
-                Failure::violated(format!("{}, at {place}", cause.text)).standing_at([place]).caused_by(cause).unless(doubt)
+                let record = written.and_then(|written| key_of_an_operator(&written, object, &obstacle.words));
+                Failure::violated(format!("{}, at {place}", cause.text)).standing_at([place]).caused_by(cause).held_against(record)
             }
             Diagnosis::Exits { cause, place } => {
                 let log = if failed.log.is_empty() { "it says nothing".to_owned() } else { format!("its log: {}", failed.log.join(" / ")) };
-                let of_file = self.doubt_about_file(object, &container.container, &failed.log).await;
+                let of_file = self.record_of_file(object, &container.container, &failed.log).await;
                 let failure = Failure::violated(format!("{}, at {place}; {log}", cause.text)).standing_at([place]).caused_by(cause);
-                self.doubt_about_crash(&object.key()).map_or_else(|broken| broken, |doubt| failure.unless(doubt.or(of_file)))
+                self.record_of_crash(&object.key()).map_or_else(|broken| broken, |record| failure.held_against(record.or(of_file)))
             }
         }
     }
@@ -131,6 +131,10 @@ impl Stage {
         }
         Vec::new()
     }
+}
+
+fn needs_image(lack: Lack, place: &Place) -> Failure {
+    Failure::unsupported(Capability::Program(lack.record.subject.clone()), lack.at(place)).held_against(Some(lack.record))
 }
 
 /// The running containers whose script may hold up a server.

@@ -2,7 +2,7 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind},
+        assumption::{Assumption, Claim, Kind, Topic, hold},
         redact::names::{CREDENTIALS, mentions},
     },
     manifest::{Object, ObjectKey, Roles, Workload, roles::Variable},
@@ -23,6 +23,18 @@ fn is_of_login(name: &str) -> bool {
 /// What to do about an object that no file holds.
 pub(crate) fn supply(key: &ObjectKey) -> String {
     format!("{key} is in no file: supply it by --with FILE")
+}
+
+fn invented(key: &ObjectKey) -> Assumption {
+    Assumption::hindering(Kind::Invented, key.to_string(), supply(key))
+}
+
+/// What a Compose service that crashes did not get.
+fn missing_in(service: &Object) -> Option<Assumption> {
+    if let Some(names) = service.unset_variables() {
+        return Some(Assumption::hindering(Kind::Invented, service.subject(), format!("it may need the unset variables {names}")));
+    }
+    hold(Claim::Failure, &[Topic::Start], &service.ignored_fields_of_application()).err().cloned()
 }
 
 impl Stage {
@@ -60,7 +72,7 @@ impl Stage {
                 )));
             }
             self.needs_real_variables(&id.workload, |container, name| container == id.name && !is_of_login(name))?;
-            self.doubt_settings_of(&id.workload)?;
+            self.record_settings_of(&id.workload)?;
         }
         Ok(())
     }
@@ -68,34 +80,34 @@ impl Stage {
     /// Skips the scenario if an application's settings for Redis are invented, other than its address and its credentials.
     pub(super) fn needs_real_settings(&mut self, application: &ObjectKey) -> Step {
         self.needs_real_variables(application, |_, name| has_any(name, &["REDIS"]) && !is_of_login(name) && !has_any(name, &ADDRESSES))?;
-        self.doubt_settings_of(application)
+        self.record_settings_of(application)
     }
 
     /// A workload that runs without its ConfigMap may fail for that reason.
-    fn doubt_settings_of(&mut self, workload: &ObjectKey) -> Step {
+    fn record_settings_of(&mut self, workload: &ObjectKey) -> Step {
         if let Some(settings) = self.stand_ins_of(workload)?.iter().find(|key| key.kind == "ConfigMap") {
-            self.assumed.add(Assumption::new(Kind::Invented, Effect::Hinders, settings.to_string(), supply(settings)));
+            self.assumed.add(invented(settings));
         }
         Ok(())
     }
 
     /// The stand-in whose file the log of a container names. Such a file is empty, which no certificate may be.
-    pub(super) async fn doubt_about_file(&self, workload: &Object, container: &str, log: &[String]) -> Option<String> {
+    pub(super) async fn record_of_file(&self, workload: &Object, container: &str, log: &[String]) -> Option<Assumption> {
         let (set, written) = (self.set.as_ref().filter(|_| self.is_complete)?, self.case.subject.manifests().await.ok()?);
         let container = Workload::of(workload)?.containers().find(|other| other.name() == container)?;
         let words = log.iter().flat_map(|line| line.split(|letter: char| letter.is_whitespace() || "'\":,()".contains(letter)));
         let mut sources = words.filter_map(|word| container.source_of_file(word)).map(|(source, _)| source);
-        sources.find(|source| set.get(source).is_some() && written.get(source).is_none()).as_ref().map(supply)
+        sources.find(|source| set.get(source).is_some() && written.get(source).is_none()).as_ref().map(invented)
     }
 
     /// The stand-in that may be why a workload crashes. Redis takes any password; an application may check its credentials.
-    pub(super) fn doubt_about_crash(&self, workload: &ObjectKey) -> Step<Option<String>> {
+    pub(super) fn record_of_crash(&self, workload: &ObjectKey) -> Step<Option<Assumption>> {
         let (set, is_redis) = (self.set()?, self.roles()?.servers().any(|server| server.id.workload == *workload));
         let is_password = |key: &ObjectKey| {
             let entries = set.get(key).map(Object::entries).unwrap_or_default();
             !entries.is_empty() && entries.keys().all(|name| is_of_login(name))
         };
-        let unset = set.get(workload).and_then(|service| Some(format!("it may need the unset variables {}", service.unset_variables()?)));
-        Ok(self.stand_ins_of(workload)?.iter().find(|key| !(is_redis && is_password(key))).map(supply).or(unset))
+        let missing = set.get(workload).and_then(missing_in);
+        Ok(self.stand_ins_of(workload)?.iter().find(|key| !(is_redis && is_password(key))).map(invented).or(missing))
     }
 }

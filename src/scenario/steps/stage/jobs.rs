@@ -2,7 +2,10 @@
 
 use super::late_policies;
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::{Assumption, Kind},
+        wait::{Look, Until},
+    },
     manifest::{ManifestSet, Object, ObjectKey, Place, Workload, compose::Restart, json::holds, pointer},
     plan::spec::Property,
     scenario::steps::{
@@ -149,9 +152,10 @@ impl Job {
         let wait = Until::within(self.deadline.unwrap_or(LIMIT)).on(target.changes());
         let ended = wait.met::<_, Failure, _>(format!("{} to end", self.key), poll).await;
         let is_our_limit = self.deadline.is_none().then(|| format!("a job may run for {} minutes", LIMIT.as_secs() / 60));
+        let missing = Assumption::hindering(Kind::Invented, self.key.to_string(), "it needs something that the manifests do not have");
         ended.map_err(|late| late.pointing_to(Some(self.place.clone())).undecided_if(is_our_limit))?.map_err(|obstacle| {
             Failure::violated_at(self.place.clone(), format!("{} does not start: {}", self.key, obstacle.words))
-                .unless(obstacle.missing.then(|| "it needs something that the manifests do not have".to_owned()))
+                .held_against(obstacle.missing.then_some(missing))
         })
     }
 }

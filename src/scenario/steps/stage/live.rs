@@ -1,7 +1,10 @@
 //! Reads the live pods and events of any workload, and waits for its pods.
 
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::{Assumption, Kind},
+        wait::{Look, Until},
+    },
     manifest::{
         ObjectKey, Workload,
         json::{condition, holds, list, text},
@@ -40,7 +43,8 @@ impl Stage {
         };
         let wait = Until::within(limit).on(target.changes()).met(format!("the pods of {key} to be ready"), poll);
         let pods = self.while_these_start(std::slice::from_ref(key), wait).await;
-        pods.map_err(|failure| failure.unless(unschedulable.get().then(|| format!("no node here can run {key}"))))
+        let record = unschedulable.get().then(|| Assumption::hindering(Kind::Invented, "nodes", format!("no node here can run {key}")));
+        pods.map_err(|failure| failure.held_against(record))
     }
 
     /// Waits until the workload has all its pods, and each is ready and `counts`.

@@ -22,6 +22,7 @@ mod places;
 mod sets;
 mod stand_ins;
 mod start;
+mod tools;
 
 use crate::{
     base::wait::{Look, Until},
@@ -230,6 +231,7 @@ impl Stage {
         if let Some(applied) = &mut self.applied {
             applied.without_program.extend_from_slice(&others.without_program);
             applied.fixtures.extend_from_slice(&others.fixtures);
+            applied.stand_ins.extend(others.stand_ins.iter().cloned());
             applied.pulled.extend(others.pulled.iter().cloned());
         }
     }

@@ -2,9 +2,7 @@
 
 use crate::{
     base::{root::Root, trust::Trust},
-    manifest::{
-        Completed, ManifestSet, Place, Surroundings, applications::Applications, complete_with_runtimes, compose, home, neighbourhood,
-    },
+    manifest::{Completed, ManifestSet, Place, Surroundings, applications::Applications, complete, compose, home, neighbourhood},
     plan::mutants::Change,
     scenario::{
         case::Variant,
@@ -148,8 +146,7 @@ impl Stage {
         let target = self.target().await?;
         let (nodes, classes) = (target.list("Node", None).await?, target.list("StorageClass", None).await?);
         let has_disks = target.capability(Capability::RootOwnedVolumes).await.is_ok();
-        let (completed, other_runtimes) = complete_with_runtimes(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
-        self.case.subject.note_other_runtimes(other_runtimes);
+        let completed = complete(set, &Surroundings { nodes: &nodes, classes: &classes, has_disks });
         self.assumed.extend(changes::stand_ins(set, &completed.set));
         Ok(completed)
     }

@@ -1,7 +1,7 @@
 //! Gives the manifests of a system stand-ins for what is outside their files, and remembers what the files said.
 
 use crate::{
-    manifest::{Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete_with_runtimes, is_built_in, left_alone},
+    manifest::{Completed, ManifestSet, Object, ObjectKey, Place, Roles, Surroundings, complete, is_built_in, left_alone},
     scenario::steps::{
         Step,
         stage::{Stage, apply::classes},
@@ -31,20 +31,20 @@ pub(super) struct StandIns {
 }
 
 impl StandIns {
-    fn complete(&self, objects: Vec<Object>) -> (Completed, Vec<String>) {
+    fn complete(&self, objects: Vec<Object>) -> Completed {
         // A missing class is made when the set is applied, because a scenario may be about its absence.
         let named = classes(&objects).map(|name| json!({ "metadata": { "name": name } })).filter(|_| !self.classes.is_empty());
         let classes: Vec<Value> = self.classes.iter().cloned().chain(named).collect();
         // Volumes behave as the cluster's own: a guess at a cloud's disks must not decide a guarantee.
         let surroundings = Surroundings { nodes: &self.nodes, classes: &classes, has_disks: false };
-        complete_with_runtimes(&ManifestSet { objects, remarks: Vec::new() }, &surroundings)
+        complete(&ManifestSet { objects, remarks: Vec::new() }, &surroundings)
     }
 
     /// Objects that a runbook applies over the `written` set, with the same changes as that set got.
     pub(super) fn fit(&self, written: &[Object], objects: &[Object]) -> Vec<Object> {
         let mut all = by_key(written.iter().chain(objects).cloned());
         all.retain(|key, _| !self.unapplied.contains(key));
-        let mut completed = by_key(self.complete(all.into_values().collect()).0.set.objects);
+        let mut completed = by_key(self.complete(all.into_values().collect()).set.objects);
         let applied = objects.iter().filter(|object| !self.unapplied.contains(&object.key()));
         applied.map(|object| completed.remove(&object.key()).unwrap_or_else(|| object.clone())).collect()
     }
@@ -75,8 +75,7 @@ impl Stage {
         let named =
             named.into_iter().map(|(kind, name)| Object::made(json!({ "kind": kind, "metadata": { "name": name } }), Place::default()));
         existing.extend(by_key(named).into_iter().filter(|(key, _)| written.get(key).is_none()));
-        let (completed, other_runtimes) = stand_ins.complete(related.into_iter().chain(existing.values().cloned()).collect());
-        self.case.subject.note_other_runtimes(other_runtimes);
+        let completed = stand_ins.complete(related.into_iter().chain(existing.values().cloned()).collect());
         // Variants need the same stand-in at other lines, which a remark has in brackets.
         let known = self.case.subject.remarks();
         let is_new = |remark: &String| known.iter().all(|known| known.split(" (").next() != remark.split(" (").next());

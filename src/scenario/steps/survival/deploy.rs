@@ -1,7 +1,11 @@
 //! Applies what a Redis needs and hands the deployment to the engine.
 
 use crate::{
-    base::{wait, wait::Poll},
+    base::{
+        assumption::{Assumption, Kind},
+        wait,
+        wait::Poll,
+    },
     manifest::{Object, ObjectKey, Roles, Workload, json::holds},
     scenario::{
         case::FirstStart,
@@ -139,7 +143,8 @@ pub(super) async fn objects_to_apply(world: &mut World) -> Step<Option<Vec<Objec
             let reason = format!("{key} asks for {pods} pods ({place}) and the limit is {MAX_PODS}: supply a smaller copy by --with FILE");
             return Err(Failure::skipped(reason).standing_at([place]));
         }
-        world.stage.case.subject.remark(format!("{key} ran with 1 of its {pods} pods ({place})"));
+        let text = format!("{key} ran with 1 of its {pods} pods ({place})");
+        assumed::announce(&mut world.stage, Assumption::harmless(Kind::Removed, key.to_string(), text));
         object.json["spec"]["replicas"] = 1.into();
     }
     Ok(Some(objects))

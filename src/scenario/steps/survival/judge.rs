@@ -265,7 +265,7 @@ pub(super) fn needs_all_tools(observation: &Observation, plan: &Plan) -> Step {
             let lines = logs.flat_map(|log| &log.lines).map(String::as_str);
             if let Some(lack) = StandIn::applied(&plan.applied, image).and_then(|stand_in| stand_in.lacks_program(lines)) {
                 let place = container.workload.object.place_of(&container.pointer);
-                return Err(Failure::skipped(lack.at(&place)));
+                return Err(Failure::skipped(lack.at(&place)).held_against(Some(lack.record)));
             }
         }
     }

@@ -1,13 +1,18 @@
 //! Deploys the old manifests for the event `upgrade`, and hands the new ones to the engine.
 
 use crate::{
+    base::assumption::{Assumption, Kind},
     manifest::{
         ManifestSet, Roles,
         applications::Applications,
         compose::{keep_anonymous_volumes, with_claim_names_of},
         take_known_values,
     },
-    scenario::steps::{Failure, Step, World, stage::admission::admit_clients, survival::deploy},
+    scenario::steps::{
+        Failure, Step, World,
+        stage::{admission::admit_clients, assumed},
+        survival::deploy,
+    },
     survival::{OLD_DO_NOT_RUN, run::Run},
     targets::{Capability, apply_accepted},
 };
@@ -36,7 +41,8 @@ impl World {
         let kept = Some(keep_anonymous_volumes(&old)).filter(|kept| volume(kept, counterpart) == volume(&new, index.unwrap_or(0)));
         let mut old = self.stage.completed(&with_claim_names_of(&new, kept.unwrap_or_else(|| old.as_ref().clone()))).await?.set;
         for key in [take_known_values(&mut new, &old), take_known_values(&mut old, &new)].into_iter().flatten() {
-            subject.remark(format!("only one version has the values of {key}: the upgrade assumes that they stay the same"));
+            let text = format!("only one version has the values of {key}: the upgrade assumes that they stay the same");
+            assumed::announce(&mut self.stage, Assumption::harmless(Kind::Invented, key.to_string(), text));
         }
         old.teach_secrets(self.stage.evidence().redactor());
         self.stage.keep_set(Arc::new(old));

@@ -2,13 +2,14 @@
 
 use super::unless_stalled;
 use crate::{
+    base::assumption::{Assumption, Kind},
     manifest::{Index, Object, ObjectKey, Workload, compose::UNBUILT_IMAGE},
     plan::spec::{Property, declare},
     rules,
     rules::Facts,
     scenario::steps::{
         Failure, Step, World,
-        stage::{live::pods_of, names},
+        stage::{assumed, live::pods_of, names},
         words,
     },
     survival::{
@@ -66,12 +67,15 @@ async fn apply_application(world: &mut World, mut object: Object) -> Step<Option
         object.json["spec"]["replicas"].as_u64().filter(|pods| *pods == 0 || *pods > MAX_PODS && object.kind() == "Deployment")
     {
         object.json["spec"]["replicas"] = pods.clamp(1, MAX_PODS).into();
-        world.stage.case.subject.remark(format!("{} was scaled from {pods} to {}", object.key(), pods.clamp(1, MAX_PODS)));
+        let text = format!("{} was scaled from {pods} to {}", object.key(), pods.clamp(1, MAX_PODS));
+        assumed::announce(&mut world.stage, Assumption::harmless(Kind::Invented, object.subject(), text));
     }
     let reason = match apply_accepted(world.stage.target().await?.as_ref(), vec![object.clone()]).await {
         Ok((applied, refusals)) => {
             world.stage.remark_on(&applied, &[]);
             world.stage.also_applied(&applied);
+            let records = assumed::of_applied(&world.stage, &applied, std::slice::from_ref(&object));
+            world.stage.assumed.extend(records);
             refusals.first().map(|refusal| format!("the API server refuses it: {}", refusal.reason))
         }
         Err(TargetError::Unsupported(lack)) => Some(lack.to_string()),

@@ -16,6 +16,7 @@ use crate::{
             archive::{Archived, Contents, Digested},
             build::add_tools,
         },
+        image_store::{Docker, STANDS_FOR},
         kube::{
             access::Access,
             cluster::{Given, Source},
@@ -328,7 +329,7 @@ impl Made {
         let inspect = ["image", "inspect", "--format", "{{.ID}}", image];
         // After any other error, a pull could replace the user's build.
         match self.docker.run(&inspect, TIMEOUT).await {
-            Err(error) if crate::targets::image_store::Docker::lacks_image(&error.to_string()) => {}
+            Err(error) if Docker::lacks_image(&error.to_string()) => {}
             id => return id.map(Ok),
         }
         match self.docker.run(&["pull", "--quiet", image], PULL).await {
@@ -363,6 +364,12 @@ impl Source for Made {
             lent: None,
             client_image: CLIENT_IMAGE.to_owned(),
         })
+    }
+
+    async fn has_stand_in(&self, image: &str) -> anyhow::Result<bool> {
+        let config = self.docker.run(&["image", "inspect", "--format", "{{json .Config}}", image], TIMEOUT).await?;
+        let config: serde_json::Value = serde_json::from_str(&config).with_context(|| format!("Docker's description of {image}"))?;
+        Ok(config["Labels"][STANDS_FOR].as_str().is_some_and(|label| Docker::is_stand_in(image, label)))
     }
 
     async fn bring(&self, image: &str, stand_in: Option<Image>) -> anyhow::Result<Result<(), String>> {

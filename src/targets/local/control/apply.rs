@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind, Topic},
+        assumption::{Assumption, Kind, Topic},
         host::pods::POLLED_LIMITS,
     },
     manifest::{Object, is_built_in, mentions_redis},
@@ -41,7 +41,7 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
     known.sort_by_key(|object| (object.kind() != "Namespace", !matches!(object.kind(), "LimitRange" | "ResourceQuota")));
     for object in known {
         let mut outgoing = object.json.clone();
-        cluster.options.programs.replace_commands(object, &mut outgoing);
+        applied.assumed.extend(cluster.options.programs.replace_commands(object, &mut outgoing));
         applied.remove_missing_exporters(object, &mut outgoing);
         api::put(&cluster.store, &outgoing, cluster.options.toleration).map_err(|refusal| refused(object, refusal))?;
     }
@@ -80,7 +80,7 @@ fn judge(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Appli
         None if is_built_in(version) => return refuse(&format!("objects of kind {kind} ({version}) are not supported here")),
         None => format!("{version} is not known here, so that it is left out"),
     };
-    applied.remarks.push(format!("{} at {}: {remark}", object.key(), object.place));
+    applied.announce(Assumption::harmless(Kind::Ignored, object.subject(), format!("{} at {}: {remark}", object.key(), object.place)));
     Ok(())
 }
 
@@ -91,6 +91,8 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
     let records = fields::classify(object, &runs)?;
     if list(spec, "/containers").iter().any(|container| mentions_redis(text(container, "/image"))) {
         applied.assumed.extend(records);
+    } else {
+        applied.assumed.extend(records.into_iter().map(Assumption::in_application));
     }
     if let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) {
         let reason = format!("{} asks for {pods} pods and the limit is {MAX_PODS}", object.key());
@@ -100,7 +102,7 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
         let image = text(container, "/image");
         match programs.image(image) {
             Ok(found) => {
-                applied.remarks.extend(programs.replacement(image));
+                programs.record(image).into_iter().for_each(|record| applied.announce(record));
                 if let Some(unpacked) = &found.unpacked {
                     applied.remarks.push(format!("{image} is {}", unpacked.origin()));
                     applied.pulled.insert(image.to_owned());
@@ -120,15 +122,15 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
     }
     let asks = |container: &Value| json::has(container, "/resources/requests") || json::has(container, "/resources/limits");
     if list(spec, "/containers").iter().any(|container| asks(container) && runs(container)) {
-        applied.remarks.push(
-            "Requests of CPU and memory are not counted: each node here takes any number of pods, and CPU is not limited.".to_owned(),
-        );
+        let text = "Requests of CPU and memory are not counted: each node here takes any number of pods, and CPU is not limited.";
+        applied.announce(Assumption::harmless(Kind::Ignored, "requests", text));
     }
     let facts = runtime::facts();
     if let Err(reason) = &facts.run_as_user
         && list(spec, "/containers").iter().any(runs)
     {
-        applied.remarks.push(format!("All containers run as the one user that there is here, the official Redis image's too: {reason}"));
+        let text = format!("All containers run as the one user that there is here, the official Redis image's too: {reason}");
+        applied.announce(Assumption::harmless(Kind::Ignored, "users", text));
     }
     if let Err(reason) = &facts.run_as_user
         && let Some(field) = users::asked_for(object, all, &runs)
@@ -140,8 +142,7 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
     }
     let mut containers = list(spec, "/initContainers").iter().chain(list(spec, "/containers"));
     if facts.memory_limit.is_err() && containers.any(|container| json::has(container, "/resources/limits/memory") && runs(container)) {
-        applied.remarks.push(POLLED_LIMITS.to_owned());
-        applied.assumed.push(Assumption::new(Kind::Ignored, Effect::None, "memory limit", POLLED_LIMITS).about(Topic::Capacity));
+        applied.announce(Assumption::harmless(Kind::Ignored, "memory limit", POLLED_LIMITS).about(Topic::Capacity));
     }
     Ok(())
 }

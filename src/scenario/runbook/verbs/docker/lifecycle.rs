@@ -4,15 +4,17 @@ use super::{
     super::{Call, Halt, flags::Args},
     containers::{self, Container, Naming},
     copy::mount_of,
-    own_files,
 };
 use crate::{
     base::{
-        assumption::Assumption,
+        assumption::{Assumption, Effect},
         wait::{Look, Until},
     },
     manifest::Roles,
-    survival::fault::{FaultError, grace_period, key_of, terminate_container},
+    survival::{
+        fault::{FaultError, grace_period, key_of, terminate_container},
+        own_files,
+    },
     targets::{ContainerRef, TargetError, status::ContainerStatus},
 };
 use futures::future::try_join_all;
@@ -47,7 +49,10 @@ pub(super) async fn restart(call: &mut Call, naming: Naming, args: &Args) -> Res
 async fn record_stop(call: &mut Call, containers: &[Container], args: &Args) -> Result<(), Halt> {
     call.lifecycle.stopped = references(containers);
     for container in containers.iter().filter(|container| container.status().is_running()) {
-        let lost = own_files::lost_at_stop(call, container).await?;
+        // A procedure may have written these files for its later steps.
+        let lost =
+            own_files::lost_at_restart(call.target.as_ref(), &call.scope.set, &container.service, &container.reference, Effect::Narrows)
+                .await?;
         call.applied.assumed.extend(lost);
     }
     // Without a name, Compose means every service.

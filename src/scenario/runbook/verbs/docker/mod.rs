@@ -3,7 +3,6 @@
 mod containers;
 mod copy;
 mod lifecycle;
-mod own_files;
 
 use super::{Call, Halt, Tag, exec::ended, flags::Args};
 use crate::manifest::Object;

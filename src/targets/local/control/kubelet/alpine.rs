@@ -10,8 +10,9 @@ use serde_json::Value;
 use std::path::Path;
 
 pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value) {
-    let applets = shell::applets();
-    let Some(busybox) = applets.get("sh").filter(|_| !needs_grep_of_alpine(store, pod)) else {
+    let files = store.list("ConfigMap", Some(text(pod, "/metadata/namespace")));
+    let applets = shell::applets_for(files.iter().map(|files| &files["data"]).chain([&pod["spec"]]));
+    let Some(busybox) = applets.get("sh") else {
         return exec_last_command(&mut spec.command);
     };
     for (name, program) in applets {
@@ -20,13 +21,6 @@ pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value) {
         }
     }
     spec.mounts.push(Mount { source: busybox.clone(), target: "/bin/sh".into(), read_only: true });
-}
-
-/// Only Alpine's C library knows `\d`. The stand-in has a `grep` for that, which the shell of a static BusyBox would pass over.
-fn needs_grep_of_alpine(store: &Store, pod: &Value) -> bool {
-    let files = store.list("ConfigMap", Some(text(pod, "/metadata/namespace")));
-    let mut scripts = files.iter().map(|files| &files["data"]).chain([&pod["spec"]]).map(Value::to_string);
-    scripts.any(|script| script.contains("grep") && script.contains(r"\\d"))
 }
 
 /// BusyBox's shell becomes the last command of `sh -c`, unless a line break follows it or a trap is set. Debian's shell never does.

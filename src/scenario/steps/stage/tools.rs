@@ -1,0 +1,117 @@
+//! Finds the commands of a container for which a stand-in runs a tool of this machine, where the image has another one or none.
+
+use crate::{
+    base::{
+        assumption::{Assumption, Effect, Kind},
+        products::mentions_redis,
+    },
+    manifest::{
+        Container, Index, ManifestSet,
+        json::text,
+        roles::{Command, Script},
+    },
+    rules::push_new,
+    targets::image::shell,
+};
+use std::path::Path;
+
+/// Tools that do the same in GNU and BusyBox, each with the letters of the options for which that holds.
+const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv cut:cdf date:u dirname: false: \
+    grep:ABCEFceimnoqsvwx head:cn hostname:fis id:gnu ln:fns ls:Aal md5sum: mkdir:mp mktemp:d mv:f printenv: pwd: rm:Rfrv rmdir: \
+    sed:Eeinr seq: sha1sum: sha256sum: sleep: sort:nru sync: tail:cfn tee:a touch: tr:cds true: uniq:c wc:clw whoami:";
+/// The shell of BusyBox has these, and that of Debian does not.
+const ONLY_IN_ASH: [&str; 3] = ["[[", "let", "source"];
+/// Scripts often call these, and the official images on Debian do not have them.
+const NOT_IN_DEBIAN: &str =
+    "curl dig envsubst host ip jq kubectl nc netstat nslookup pgrep ping pkill ps python python3 ss sudo sysctl wget";
+
+/// The record for a container that runs on a stand-in; `None` if its commands do the same as in the image.
+pub(super) fn record(set: &ManifestSet, container: &Container<'_>) -> Option<Assumption> {
+    let image = container.image();
+    let written = text(container.json, "/image");
+    let is_shell = ["library/alpine", "library/busybox"].contains(&image.repository.as_str());
+    if !image.is_official() && !is_shell {
+        return None;
+    }
+    let first = container.json["command"][0].as_str().unwrap_or_else(|| text(container.json, "/args/0"));
+    if image.is_alpine() && first.rsplit('/').next() == Some("bash") {
+        let text = format!("{written} has no bash, and its stand-in has; use `sh`, or run with access to the registry");
+        return Some(Assumption::new(Kind::StandIn, Effect::Decides, written, text));
+    }
+    let object = container.workload.object;
+    let files = set.of_kind("ConfigMap").filter(|files| files.namespace() == object.namespace());
+    let applets = shell::applets_for(files.map(|files| &files.json["data"]).chain([&object.json["spec"]]));
+    let needs_busybox = is_shell || image.is_alpine();
+    let mut tools = Vec::new();
+    for command in Script::all_commands(&Index::of(set), container) {
+        let differs = if needs_busybox {
+            differs_from_alpine(&command, |tool| applets.contains_key(tool))
+        } else {
+            NOT_IN_DEBIAN.split(' ').any(|tool| tool == command.program() && is_on_machine(tool))
+        };
+        if differs {
+            push_new(&mut tools, format!("`{}`", command.program()));
+        }
+    }
+    if tools.is_empty() {
+        return None;
+    }
+    let tools = tools.join(", ");
+    let install = if needs_busybox && which::which("busybox").is_err() { "install busybox-static, or " } else { "" };
+    let text = format!("{written} may lack {tools} of this machine, or behave differently; {install}run with access to the registry");
+    Some(Assumption::new(Kind::StandIn, Effect::Helps, format!("this machine's {tools}"), text))
+}
+
+fn differs_from_alpine(command: &Command, is_applet: impl Fn(&str) -> bool) -> bool {
+    match command.program() {
+        // The stand-in has a `grep` of its own, which calls that of this machine.
+        "grep" => !is_portable(command),
+        tool if is_applet(tool) || mentions_redis(tool) => false,
+        tool if ONLY_IN_ASH.contains(&tool) => !is_applet("sh"),
+        tool => is_on_machine(tool) && !is_portable(command),
+    }
+}
+
+fn is_on_machine(tool: &str) -> bool {
+    ["/usr/bin", "/bin", "/usr/sbin", "/sbin"].iter().any(|folder| Path::new(folder).join(tool).is_file())
+}
+
+fn is_portable(command: &Command) -> bool {
+    let mut arguments = command.arguments().iter();
+    match command.program() {
+        "getent" | "kill" | "printf" | "sh" => true,
+        "[" | "test" => !command.has_argument("=="),
+        // Debian's shell always reads escapes, and that of BusyBox only after `-e`.
+        "echo" => arguments.all(|word| !word.contains('\\') && !["-e", "-en", "-ne"].contains(&word.as_str())),
+        tool => {
+            let Some(letters) = PORTABLE.split(' ').find_map(|row| row.strip_prefix(tool)?.strip_prefix(':')) else { return false };
+            arguments.filter_map(|word| word.strip_prefix('-')).all(|option| has_only(option, letters))
+        }
+    }
+}
+
+/// Whether an option, without its first dash, has only these letters before its value.
+fn has_only(option: &str, letters: &str) -> bool {
+    let is_long = option.len() > 1 && option.starts_with('-');
+    !is_long && option.chars().take_while(char::is_ascii_alphabetic).all(|letter| letters.contains(letter))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::roles::commands_of;
+
+    #[rstest::rstest]
+    #[case("until redis-cli ping | grep -qx PONG; do sleep 0.5; done", false, false)]
+    #[case("cut -d: -f2 a | head -1 >b; echo 'done\\n'; exec redis-server", false, false)]
+    #[case("cp --preserve=mode a b", true, false)]
+    #[case("echo 'a\\nb' >redis.conf", true, false)]
+    #[case("if [[ -f a ]]; then exit; fi", true, false)]
+    #[case("grep -oP a b", true, true)]
+    #[case("bash -c true", true, true)]
+    fn only_known_commands_do_the_same_as_in_alpine(#[case] script: &str, #[case] without_busybox: bool, #[case] with_busybox: bool) {
+        let commands = commands_of(&["sh", "-c", script].map(serde_json::Value::from));
+        assert_eq!(commands.iter().any(|command| differs_from_alpine(command, |_| false)), without_busybox);
+        assert_eq!(commands.iter().any(|command| differs_from_alpine(command, |tool| tool != "bash")), with_busybox);
+    }
+}
