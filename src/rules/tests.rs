@@ -221,18 +221,28 @@ fn a_rule_needs_all_of_its_evidence(#[case] id: &str, #[case] kind: SymptomKind,
 }
 
 #[rstest]
-#[case::wiped("stale", "promoted", 1, true)]
-#[case::the_stale_master_has_caught_up("newer", "promoted", 1, false)]
-#[case::demoted_without_a_restart("stale", "b", 1, false)]
-#[case::no_failover("stale", "promoted", 0, false)]
-fn a_stale_master_wipes_a_successor_that_restarts(#[case] taken: &str, #[case] run_id: &str, #[case] epoch: u64, #[case] is_cause: bool) {
-    let members = json!([
-        {"pod": "a", "run_id": "returned", "state": {"redis": {"replication_id": "stale"}}},
-        {"workload": "Deployment default/redis", "pod": "b", "container": "redis", "run_id": run_id, "state": {"redis": {}}},
-        sentinel("s", &json!({"host": "b", "epoch": epoch})),
-    ]);
-    let replica = json!({"follows": "a", "link_up": true, "replication_id": taken});
-    let found = findings(PASSWORD, &json!({"/views": [{"at_ms": 1, "members": members}], "REDIS/state/redis": replica}), &[LOST]);
+#[case::wiped(None, "promoted", 1, true)]
+#[case::the_stale_master_has_caught_up(Some("b"), "promoted", 1, false)]
+#[case::demoted_without_a_restart(None, "b", 1, false)]
+#[case::no_failover(None, "promoted", 0, false)]
+fn a_stale_master_wipes_a_successor_that_restarts(
+    #[case] follows: Option<&str>,
+    #[case] run_id: &str,
+    #[case] epoch: u64,
+    #[case] is_cause: bool,
+) {
+    let stale = |redis: Value| json!({"pod": "a", "run_id": "returned", "state": {"redis": redis}});
+    let successor =
+        json!({"workload": "Deployment default/redis", "pod": "b", "container": "redis", "run_id": run_id, "state": {"redis": {}}});
+    let changes = json!({
+        "/views": [
+            {"at_ms": 1, "members": [stale(json!({"replication_id": "alone"})), successor, sentinel("s", &json!({"host": "b", "epoch": epoch}))]},
+            {"at_ms": 2, "members": [stale(json!({"follows": follows}))]},
+        ],
+        "REDIS/state/redis": {"follows": "a", "link_up": true, "replication_id": "shared"},
+        "/after/view/members/1": stale(json!({"replication_id": "shared"})),
+    });
+    let found = findings(PASSWORD, &changes, &[LOST]);
     assert_eq!(ids(&found).contains(&"stale-master-wipes-successor"), is_cause, "{found:?}");
 }
 

@@ -10,9 +10,11 @@ use crate::{
 const ASK: &str = r#"# Follow the master of the latest failover. A Sentinel that has just started may name an earlier one.
 ask_sentinel() { timeout 1 redis-cli -h $sentinel -p @PORT@ sentinel "$@" 2>/dev/null || true; }
 for attempt in $(seq @SECONDS@); do
-  current= latest=-1 successors=
+  current= latest=-1 successors= failover=
   for sentinel in @HOSTS@; do
-    epoch=$(ask_sentinel master @NAME@ | sed -n '/^config-epoch$/{n;p;}')
+    monitored=$(ask_sentinel master @NAME@)
+    case $monitored in *o_down,*|*failover_in_progress*) failover=yes ;; esac
+    epoch=$(echo "$monitored" | sed -n '/^config-epoch$/{n;p;}')
     [ -n "$epoch" ] || continue
     # The replicas that are up and have been in sync.
     successors=$successors$(ask_sentinel replicas @NAME@ | sed -n '/^flags$/{n;h;}; /^master-link-down-time$/{n;G;/^-/d;/down/d;/disconnected/d;p;}')
@@ -77,8 +79,8 @@ fn choose_role(facts: &Facts<'_>) -> Vec<String> {
     let keeps_data = facts.is_persistent() && facts.persistence().is_some_and(|(append_only, _)| append_only);
     // A promoted replica that restarts without its data must not stay master: it would wipe the others.
     let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
-    // A master with its data resumes at once, unless the Sentinels cannot see that and replace it meanwhile.
-    let resume = if keeps_data && is_reachable_before_ready(facts) { "; break" } else { "" };
+    // A master with its data resumes at once, unless the Sentinels are replacing it or would not see it return.
+    let resume = if keeps_data && is_reachable_before_ready(facts) { "; [ -n \"$failover\" ] || break" } else { "" };
     let follow = format!("role=\"--replicaof $current {port}\"");
     let answers = format!("timeout 1 redis-cli -h $current -p {port} ping >/dev/null 2>&1");
     let mut lines = vec![
