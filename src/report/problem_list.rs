@@ -68,27 +68,43 @@ fn heading(problem: &Problem<'_, '_>, style: &Style) -> String {
 fn whole(out: &mut String, run: &Run, problem: &Problem<'_, '_>, detail: Detail, style: &Style) {
     let _ = writeln!(out, "{}", style.wrap(&heading(problem, style), 0, 4));
     details(out, run, &problem.source, detail, style);
+    for source in &problem.repeats {
+        repeat(out, run, problem, source, detail, style);
+    }
     let mut named: Vec<&str> = match &problem.source {
         Source::Finding(fault) => vec![fault.first.finding.id.as_str()],
         _ => Vec::new(),
     };
     let mut blocked: Vec<&Guarantee<'_>> = Vec::new();
-    for (position, source) in problem.sources().enumerate() {
+    for source in problem.sources() {
         let Source::Failure(reason) = source else { continue };
         blocked.extend(reason.blocked.iter().copied().filter(|guarantee| !named.contains(&guarantee.id.as_str())));
         named.extend(reason.guarantees.iter().chain(&reason.blocked).map(|guarantee| guarantee.id.as_str()));
-        if position > 0 && !reason.scenario.is_blocked() {
-            row(out, "violates", &violation::shortened(reason.headline().lines().next().unwrap_or_default()), style);
-        }
-        if position > 0 && detail == Detail::Verbose {
-            details(out, run, source, detail, style);
-        }
     }
     let others: Vec<_> = problem.affected.iter().copied().filter(|guarantee| !named.contains(&guarantee.id.as_str())).collect();
     for (name, guarantees) in [("blocks", blocked), ("affects", others)] {
         if !guarantees.is_empty() {
             row(out, name, &ids(&guarantees), style);
         }
+    }
+}
+
+/// A further failure or finding with the cause of the problem.
+fn repeat(out: &mut String, run: &Run, problem: &Problem<'_, '_>, source: &Source<'_, '_>, detail: Detail, style: &Style) {
+    let title = source.title();
+    let is_new = title != problem.source.title();
+    match source {
+        Source::Failure(reason) if !reason.scenario.is_blocked() => {
+            row(out, "violates", &violation::shortened(reason.headline().lines().next().unwrap_or_default()), style);
+        }
+        // A finding of a rule with the same title is the one that the problem shows as its cause.
+        Source::Finding(fault) if is_new || detail == Detail::Verbose && !fault.first.finding.is_of_rule() => {
+            row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style)
+        }
+        _ => return,
+    }
+    if detail == Detail::Verbose {
+        details(out, run, source, detail, style);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The problems of a run, in the order in which to fix them. Each cause has one number, which all formats share. It renders nothing.
 
 use super::{
-    causes::{Reason, in_order, reason_of, reasons},
+    causes::{Reason, in_order, reason_of, reasons, without_names},
     shared::{self, Shared},
     style::harmless,
     survival::has_event_table,
@@ -248,8 +248,13 @@ impl<'v> Source<'_, 'v> {
         if !findings.is_empty() && findings.iter().all(|(system, finding)| self.covers(system, finding)) {
             return true;
         }
-        let Some((own, its)) = self.scenario().zip(other.scenario()) else { return false };
-        is_same_crash(own, its) && its.causes().next().is_none()
+        match (self.scenario(), other.scenario()) {
+            (Some(own), None) => findings.iter().all(|(system, finding)| *system == own.system && is_echo(finding, own)),
+            (_, Some(its)) if its.causes().next().is_some() => false,
+            (Some(own), Some(its)) => is_same_crash(own, its),
+            (None, Some(its)) => self.findings().iter().any(|(system, finding)| *system == its.system && quotes_crash(finding, its)),
+            (None, None) => false,
+        }
     }
 
     fn ends(&self, scenario: &ScenarioResult) -> bool {
@@ -276,11 +281,28 @@ impl<'v> Source<'_, 'v> {
     }
 }
 
+/// What crashed, and the last line of its log without times and addresses.
+fn crash_of(scenario: &ScenarioResult) -> Option<(String, String)> {
+    let cause = scenario.cause.as_ref().filter(|_| matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }))?;
+    Some((cause.text.to_lowercase(), without_names(cause.last_words.last()?)))
+}
+
 /// Steps that meet one crash may name different lines.
 fn is_same_crash(one: &ScenarioResult, other: &ScenarioResult) -> bool {
-    let have_failed = [one, other].iter().all(|scenario| scenario.outcome.standing() == Standing::Violated);
-    let has_same_text = one.cause.as_ref().zip(other.cause.as_ref()).is_some_and(|(own, its)| own.text == its.text);
-    have_failed && has_same_text && one.system == other.system
+    one.system == other.system && crash_of(one).is_some_and(|crash| Some(crash) == crash_of(other))
+}
+
+/// An error must quote the log too: after a repair, the same container may crash for another reason.
+fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
+    let Some((what, log)) = crash_of(scenario) else { return false };
+    finding.text.to_lowercase().contains(&what) && (finding.severity == Severity::Warning || without_names(&finding.text).contains(&log))
+}
+
+/// Whether the finding only shows again why the scenario failed: by its crash, or as a warning of its guarantee about its line.
+fn is_echo(finding: &Finding, scenario: &ScenarioResult) -> bool {
+    let is_its_warning = finding.severity == Severity::Warning && finding.id == scenario.guarantee;
+    let is_at_its_line = finding.place.is_some() && scenario.errors().any(|error| error.place == finding.place);
+    is_its_warning && is_at_its_line || quotes_crash(finding, scenario)
 }
 
 impl<'g, 'v> Problem<'g, 'v> {
@@ -322,7 +344,10 @@ impl<'g, 'v> Problem<'g, 'v> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{report::causes::ids, verdicts::finding::Fix};
+    use crate::{
+        report::causes::ids,
+        verdicts::{Cause, finding::Fix},
+    };
 
     fn finding(id: &str, severity: Severity, text: &str) -> Finding {
         Finding { severity, ..Finding::warning(id, String::new(), text.into(), Some(Place::of_file("a.yaml"))) }
@@ -381,6 +406,17 @@ mod tests {
         let mut failure = failed("A-2", "no start");
         failure.findings[0].fix = Some(Fix::advice(fix.into(), true));
         assert_eq!(listed(vec![passed("A-10", of_rule), failure]), expected);
+    }
+
+    #[rstest::rstest]
+    #[case(Severity::Warning, "no such flag", 1)]
+    #[case(Severity::Error, "no such file", 1)]
+    #[case(Severity::Error, "no such flag", 2)]
+    fn a_finding_that_quotes_a_crash_shares_its_number(#[case] severity: Severity, #[case] log: &str, #[case] count: usize) {
+        let cause = Cause { text: "a sidecar crashes".into(), last_words: vec!["12:01 no such file".into()], ..Cause::default() };
+        let crashed = ScenarioResult { cause: Some(cause), ..failed("A-1", "no start") };
+        let quoted = finding("crash", severity, &format!("A sidecar crashes; its log: 12:07 {log}."));
+        assert_eq!(listed(vec![crashed, passed("A-2", quoted)]).len(), count);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use super::{
     causes::{Reason, reasons, sign, word},
     caveats, diagnostic,
     problem_list::{self, Detail},
-    problems::{self, Problem, Results, SHOWN_WHOLE, Urgency},
+    problems::{self, Problem, Results, SHOWN_WHOLE},
     remarks,
     style::{Paint, harmless, plural, seconds},
     survival,
@@ -28,6 +28,8 @@ const WIDE: usize = 100;
 const PROMISE: usize = 76;
 /// Columns for a time: `12 min 05 s`.
 const TIME: usize = 10;
+/// Most lines under one heading of caveats in an abridged report.
+const CAVEATS: usize = 2;
 /// A red report of more guarantees than this is abridged.
 const MANY_GUARANTEES: usize = 12;
 /// The sign of what is blocked by another fault, and its colour.
@@ -61,7 +63,7 @@ pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }:
     list_of_guarantees(&mut out, guarantees, &problems, &common, detail, style);
     not_tested(&mut out, guarantees, style);
     out.push_str(&super::exemptions::text(&run.verdict.exemptions, style));
-    list_of_caveats(&mut out, run, verbose, style);
+    list_of_caveats(&mut out, run, detail, style);
     list_of_remarks(&mut out, all_remarks(run, common, coverage), detail, guarantees, style);
     out.push('\n');
     ending(&mut out, run, style);
@@ -128,8 +130,9 @@ fn list_of_guarantees(
         shared_lines(out, &folded, problems, style);
         if !blocked.is_empty() {
             let ids = sorted_ids(&blocked);
-            let errors = problems.iter().filter(|problem| problem.urgency != Urgency::Warning);
-            let text = format!("blocked by {}: {}", references(&blocked, errors), ids.join(", "));
+            let stopped = blocked.iter().flat_map(|guarantee| &guarantee.scenarios).filter(|scenario| scenario.is_blocked());
+            let numbers = stopped.filter_map(|scenario| problems::of_scenario(problems, scenario)).map(|problem| problem.number);
+            let text = format!("blocked by {}: {}", diagnostic::references(numbers), ids.join(", "));
             let _ = writeln!(out, "{}", style.hanging(&format!("  {} ", style.paint(BLOCKED.1, BLOCKED.0)), &text));
         }
     }
@@ -139,7 +142,7 @@ fn list_of_guarantees(
 fn shared_lines(out: &mut String, holding: &[&Guarantee<'_>], problems: &[Problem<'_, '_>], style: &Style) {
     let mut lines: Vec<(String, Vec<&Guarantee<'_>>)> = Vec::new();
     for &guarantee in holding {
-        let words = format!("{} {}", limits(guarantee).join(", "), references(&[guarantee], problems));
+        let words = format!("{} {}", limits(guarantee).join(", "), references(guarantee, problems));
         match lines.iter_mut().find(|(known, _)| *known == words) {
             Some((_, alike)) => alike.push(guarantee),
             None => lines.push((words, vec![guarantee])),
@@ -164,12 +167,18 @@ fn not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Style) {
     untried(out, "Not tested: more information is needed", &open, style);
 }
 
-fn list_of_caveats(out: &mut String, run: &Run, verbose: bool, style: &Style) {
+fn list_of_caveats(out: &mut String, run: &Run, detail: Detail, style: &Style) {
     let all = run.verdict.guarantees();
-    for (title, lines) in caveats::sections(&all).chain(caveats::other_records(&all, &run.verdict.remarks).filter(|_| verbose)) {
+    let records = caveats::other_records(&all, &run.verdict.remarks).filter(|_| detail == Detail::Verbose);
+    for (title, mut lines) in caveats::sections(&all).chain(records) {
+        if detail == Detail::Abridged && lines.len() > CAVEATS {
+            let others = lines.split_off(CAVEATS - 1).into_iter().flat_map(|(guarantees, _)| guarantees).collect();
+            lines.push((others, "-v has the details"));
+        }
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
         for (guarantees, text) in lines {
-            let ids = sorted_ids(&guarantees);
+            let mut ids = sorted_ids(&guarantees);
+            ids.dedup();
             let _ = writeln!(out, "  {}", style.wrap(&format!("{}: {}", style.paint(Paint::Strong, ids.join(", ")), one_line(text)), 2, 4));
         }
     }
@@ -206,10 +215,9 @@ pub(super) fn documents<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterato
     guarantees.chunk_by(|one, other| (one.system, one.feature) == (other.system, other.feature))
 }
 
-/// The numbers of the problems that affect any of these guarantees: `[1] [3]`.
-fn references<'p, 'g: 'p, 'v: 'g>(guarantees: &[&Guarantee<'_>], problems: impl IntoIterator<Item = &'p Problem<'g, 'v>>) -> String {
-    let own = problems.into_iter().filter(|problem| guarantees.iter().any(|guarantee| problem.affects(guarantee)));
-    diagnostic::references(own.map(|problem| problem.number))
+/// The numbers of the problems that affect a guarantee: `[1] [3]`.
+fn references(guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>]) -> String {
+    diagnostic::references(problems.iter().filter(|problem| problem.affects(guarantee)).map(|problem| problem.number))
 }
 
 /// Where the columns of the list stand.
@@ -290,7 +298,7 @@ fn line(out: &mut String, guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>
 }
 
 fn words_and_references(guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>]) -> String {
-    format!("{} {}", harmless(&words(guarantee)), references(&[guarantee], problems)).trim().to_owned()
+    format!("{} {}", harmless(&words(guarantee)), references(guarantee, problems)).trim().to_owned()
 }
 
 /// What there is to say of a guarantee beside its sign.
