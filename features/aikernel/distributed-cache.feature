@@ -195,6 +195,7 @@ Feature: Redis as the distributed cache of AIKernel
   @HA-9
   Rule: Two masters accept writes at the same time for at most 12 seconds
     Section "Architecture".
+    Added by us: "for at most 12 seconds".
 
     Scenario: the master is isolated for longer than the default lag
       The document gives no bound. By default Redis allows a lag of 10 seconds, and it needs up to 2 more to notice.
