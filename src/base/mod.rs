@@ -11,5 +11,6 @@ pub(crate) mod redact;
 pub(crate) mod remedy;
 pub(crate) mod root;
 pub(crate) mod time;
+pub(crate) mod tls;
 pub(crate) mod trust;
 pub(crate) mod wait;

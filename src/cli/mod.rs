@@ -57,8 +57,8 @@ use output::print_error;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};
 use tracing::Level;
 use tracing_subscriber::{
-    EnvFilter, Layer as _,
-    filter::{FilterExt as _, filter_fn},
+    Layer as _,
+    filter::{FilterExt as _, Targets, filter_fn},
     layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
 };
@@ -251,7 +251,10 @@ fn describe(problem: &Problem) -> Exit {
 
 /// Debug output of our own, for our own bugs: `REDIS_CONFORMANCE_LOG=debug`.
 fn logging() {
-    let Ok(filter) = EnvFilter::try_from_env("REDIS_CONFORMANCE_LOG") else { return };
+    let Some(levels) = env::var("REDIS_CONFORMANCE_LOG").ok().filter(|levels| !levels.is_empty()) else { return };
+    let Ok(filter) = levels.parse::<Targets>() else {
+        return print_error("REDIS_CONFORMANCE_LOG is ignored: expected levels such as `debug` or `warn,redis_conformance=debug`");
+    };
     // The finest output of this library has whole messages, with the passwords of tenants.
     let has_messages = filter_fn(|metadata| *metadata.level() == Level::TRACE && metadata.target().starts_with("rmcp"));
     let output = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_filter(filter.and(has_messages.not()));

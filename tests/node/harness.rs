@@ -66,7 +66,8 @@ fn inside(arguments: Vec<OsString>) -> ExitCode {
         Some("--stubborn") => return wait_for_a_signal(true),
         _ => {}
     }
-    tracing_subscriber::fmt().with_env_filter(tracing_subscriber::EnvFilter::from_default_env()).with_writer(std::io::stderr).init();
+    let level = std::env::var("RUST_LOG").ok().and_then(|level| level.parse().ok()).unwrap_or(tracing::Level::ERROR);
+    tracing_subscriber::fmt().with_max_level(level).with_writer(std::io::stderr).init();
     let mut options = Arguments::from_iter(["node".to_owned()].into_iter().chain(words));
     options.test_threads.get_or_insert(AT_ONCE.into());
     libtest_mimic::run(&options, trials()).exit_code()

@@ -101,6 +101,7 @@ fn image() -> String {
 
 /// A Docker that answers.
 async fn connect() -> Result<Docker, DockerError> {
+    crate::base::tls::ensure_default_provider();
     let docker = docker_client_instance().await.map_err(|error| DockerError::unreachable(&error))?;
     // Where nothing answers at all, a user waits no longer than this.
     let asked = docker.clone().with_timeout(std::time::Duration::from_secs(10));

@@ -7,12 +7,8 @@ use super::{
 };
 use crate::base::wait;
 use serde::Deserialize;
-use std::{
-    fs, io,
-    sync::{Arc, LazyLock},
-    time::Duration,
-};
-use tokio_rustls::rustls::{self, CertificateError, crypto::ring};
+use std::{fs, io, sync::LazyLock, time::Duration};
+use tokio_rustls::rustls::{self, CertificateError};
 use ureq::{
     Agent, Body, Error, Proxy, Timeout,
     http::{Response, StatusCode, header},
@@ -48,7 +44,7 @@ impl Connection {
         let config = Agent::config_builder()
             .tls_config(
                 TlsConfig::builder()
-                    .unversioned_rustls_crypto_provider(Arc::new(ring::default_provider()))
+                    .unversioned_rustls_crypto_provider(crate::base::tls::provider())
                     .root_certs(RootCerts::from(authorities(registries)?))
                     .build(),
             )

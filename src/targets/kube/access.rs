@@ -29,6 +29,7 @@ impl Access {
         let mut config =
             Config::from_custom_kubeconfig(file, &options).await.with_context(|| format!("context {context} of {}", shown()))?;
         config.default_retry = false;
+        crate::base::tls::ensure_default_provider();
         Client::try_from(config).with_context(|| format!("context {context} of {}", shown()))
     }
 }

@@ -9,7 +9,7 @@ use tokio_rustls::rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor,
     },
-    crypto::{WebPkiSupportedAlgorithms, ring},
+    crypto::WebPkiSupportedAlgorithms,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
     server::ParsedCertificate,
     sign::{CertifiedKey, SingleCertAndKey},
@@ -22,7 +22,7 @@ pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
     if roots.is_empty() && tls.verify != Verify::Nothing {
         return Err("there is no readable CA certificate for TLS".into());
     }
-    let provider = Arc::new(ring::default_provider());
+    let provider = crate::base::tls::provider();
     let (algorithms, keys) = (provider.signature_verification_algorithms, provider.key_provider);
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
     let builder = match tls.verify {

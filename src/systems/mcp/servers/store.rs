@@ -69,6 +69,7 @@ impl Store {
             Some(authority) => {
                 let address = ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None };
                 let trusted = TlsCertificates { client_tls: None, root_cert: Some(authority.clone()) };
+                crate::base::tls::ensure_default_provider();
                 Client::build_with_tls(address.into_connection_info()?.set_redis_settings(login), trusted)?
             }
         };

@@ -1,0 +1,24 @@
+//! The cryptography that rustls uses. A Cargo feature chooses it, so that a team's crate can keep its own.
+
+use std::sync::Arc;
+use tokio_rustls::rustls::crypto::{self, CryptoProvider};
+
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(chosen())
+}
+
+/// Call it before a library uses the default provider. If a build has both providers, rustls does not choose one, and panics.
+pub(crate) fn ensure_default_provider() {
+    if chosen().install_default().is_err() {
+        tracing::trace!("rustls already has a default provider");
+    }
+}
+
+fn chosen() -> CryptoProvider {
+    #[cfg(feature = "ring")]
+    return crypto::ring::default_provider();
+    #[cfg(all(feature = "aws-lc-rs", not(feature = "ring")))]
+    return crypto::aws_lc_rs::default_provider();
+    #[cfg(not(any(feature = "aws-lc-rs", feature = "ring")))]
+    compile_error!("enable a feature of redis-conformance: `aws-lc-rs` if your crate has rustls with its default provider, or else `ring`");
+}
