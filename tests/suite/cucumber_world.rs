@@ -58,7 +58,7 @@ async fn a_built_in_step_prepares_for_later_ones_and_runs_once() {
         And clients keep writing keys
         When "INCR visits" is sent to the master
         And "LPOP visits" is sent to the master
-        Then the answer is an error
+        Then the answer is the error "WRONGTYPE"
         When Redis is deleted
         Then Redis recovers within 120 seconds
         And "INCR visits" is sent to the master

@@ -10,5 +10,5 @@ Feature: Baskets
 
   Scenario: A wrong command does not harm a basket
     When "INCR basket:alice" is sent to the master
-    Then the answer is an error
+    Then the answer is the error "WRONGTYPE"
     And alice still has "tea"
