@@ -62,7 +62,11 @@ macro_rules! register_step {
             });
         };
     };
-    // Each statement before it parses an argument.
+    // Cucumber finds the text of each argument with seven closures of its own. One function does it for all.
+    (@body $step:tt [$($parsing:tt)*] let $name:ident = { let $pair:tt = $groups:ident.next() $($inline:tt)* }; $($rest:tt)*) => {
+        ::cucumber::codegen::submit!(@body $step [$($parsing)* let $name = ::cucumber::codegen::next_argument(&mut $groups);] $($rest)*);
+    };
+    // Each other statement parses an argument.
     (@body $step:tt [$($parsing:tt)*] let $name:pat = $value:expr; $($rest:tt)*) => {
         ::cucumber::codegen::submit!(@body $step [$($parsing)* let $name = $value;] $($rest)*);
     };
@@ -71,6 +75,24 @@ macro_rules! register_step {
     };
 }
 pub(crate) use register_step as submit;
+
+/// The text of the next parameter. One with several groups names them `__1_0`, `__1_1` and so on, and the first that has text counts.
+pub(crate) fn next_argument<'a>(groups: &mut (impl Iterator<Item = &'a (Option<String>, String)> + Clone)) -> &'a str {
+    let (name, first) = groups.next().expect("the step has a parameter for each argument of its function");
+    let mut text = first.as_str();
+    let Some(parameter) = parameter_of(name.as_deref()) else { return text };
+    for (_, other) in groups.clone().take_while(|(name, _)| parameter_of(name.as_deref()) == Some(parameter)) {
+        groups.next();
+        if text.is_empty() {
+            text = other;
+        }
+    }
+    text
+}
+
+fn parameter_of(group: Option<&str>) -> Option<&str> {
+    group?.strip_prefix("__")?.split('_').next()
+}
 
 /// One compiler of expressions for all steps. Each step has a type of its own for its parameters, so Cucumber's generic compiler would be
 /// built once for each.
@@ -85,4 +107,20 @@ impl Expression {
 fn compile(expression: &str) -> Result<Regex, String> {
     let patterns: HashMap<&str, &str> = PATTERNS.iter().map(|(name, pattern)| (*name, pattern.as_str())).collect();
     cucumber_rs::codegen::Expression::regex_with_parameters(expression, &patterns).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{compile, next_argument};
+
+    #[test]
+    fn each_parameter_gives_one_argument() {
+        let pattern = compile("{string} {string} {int} {word} {string}").unwrap();
+        let found = pattern.captures(r#""" 'a' 7 b "c""#).unwrap();
+        let texts = found.iter().map(|group| group.map_or("", |group| group.as_str()).to_owned());
+        let all: Vec<_> = pattern.capture_names().map(|name| name.map(str::to_owned)).zip(texts).collect();
+        let mut groups = all.iter().skip(1);
+        assert_eq!([(); 5].map(|()| next_argument(&mut groups)), ["", "a", "7", "b", "c"]);
+        assert_eq!(groups.next(), None);
+    }
 }
