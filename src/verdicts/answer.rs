@@ -34,6 +34,11 @@ impl Fix {
                 texts.push(fix.text.as_str());
             }
             all.corrections.extend_from_slice(&fix.corrections);
+            for step in &fix.steps {
+                if !all.steps.contains(step) {
+                    all.steps.push(step.clone());
+                }
+            }
         }
         all.corrections.dedup();
         all.text = texts.join(" ");

@@ -12,6 +12,7 @@ use crate::{
     rules::{Facts, causes, check, push_new},
     verdicts::finding::{Correction, Finding, Fix},
 };
+use serde_json::Value;
 
 /// The advice for the corrections of a step that failed at `place`, and the line to edit. `None` if no edit is known to be right.
 pub(crate) async fn advise_corrections(
@@ -36,7 +37,7 @@ pub(crate) async fn advise_corrections(
 
 fn advised(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> Option<Finding> {
     // If the files have the value, something else changes it at run time.
-    if asked.corrections.iter().any(|correction| has(facts, correction)) {
+    if asked.corrections.iter().any(|correction| has(facts, correction) || !guard::understands(correction)) {
         return None;
     }
     let subject = facts.redis.server.id.workload.to_string();
@@ -80,9 +81,15 @@ fn sentence(facts: &Facts<'_>, correction: &Correction) -> Option<String> {
     };
     let field = pointer::dotted(&facts.set.get(object)?.json, at);
     Some(match value {
+        Some(Value::String(text)) if is_plain(text) => format!("Set `{field}` of {object} to `{text}`."),
         Some(value) => format!("Set `{field}` of {object} to `{value}`."),
         None => format!("Remove `{field}` from {object}."),
     })
+}
+
+/// Whether YAML reads it as a text without quotes.
+fn is_plain(text: &str) -> bool {
+    text.parse::<f64>().is_err() && !["", "true", "false", "yes", "no", "on", "off"].contains(&text)
 }
 
 fn setting_sentence(facts: &Facts<'_>, name: &str, value: &str) -> Option<String> {
@@ -105,7 +112,7 @@ mod tests {
     use super::*;
     use crate::manifest::{Index, ManifestSet, ObjectKey, Roles, applications::Usage};
     use rstest::rstest;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     const MANIFESTS: &str = "apiVersion: v1
 kind: ConfigMap
@@ -181,6 +188,10 @@ spec:
     #[case::unreachable_quorum(setting("quorum", "4"))]
     #[case::fewer_replicas(field("/spec/replicas", json!(1)))]
     #[case::limit_below_request(field(LIMIT, json!("32Mi")))]
+    #[case::open_port(setting("protected-mode", "no"))]
+    #[case::host_network(field("/spec/template/spec/hostNetwork", json!(true)))]
+    #[case::deleted_claims(field("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted", json!("Delete")))]
+    #[case::immutable(field("/spec/serviceName", json!("other")))]
     #[case::another_object(field("/metadata/name", json!("other")))]
     fn an_edit_that_is_useless_or_harmful_is_not_advised(#[case] correction: Correction) {
         assert_eq!(advice(MANIFESTS, correction), None);

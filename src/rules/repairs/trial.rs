@@ -14,7 +14,7 @@ use crate::{
         roles::Redis,
     },
     rules::{Category, Facts, category, check, priority},
-    verdicts::finding::{Finding, Severity},
+    verdicts::finding::{Finding, Fix, Severity},
 };
 use serde_json::Value;
 use std::{
@@ -24,6 +24,17 @@ use std::{
 
 /// Advice names at most so many findings that it brings to its own Redis.
 const MOST_NAMED: usize = 2;
+const FIX_BESIDE_A_CACHE: &str = "Move the data that must be kept to a Redis of its own. This one is a cache, which needs eviction.";
+
+/// What a trial means for advice.
+enum Outcome {
+    /// It stands, with these further sentences.
+    Conditions(String),
+    /// It turns eviction off in a Redis that needs it, so the next advice would undo it.
+    DefeatsCache,
+    /// The value that a step asks for brings an error.
+    Harms,
+}
 
 /// A deployment that may read a line which advice changes.
 pub(crate) struct Reader {
@@ -54,13 +65,14 @@ pub(crate) fn try_advice<'f>(readers: &[Reader], config: &Config, findings: impl
     let others: HashMap<_, _> = on_all_cores(&edits, |(edit, tried)| (*edit, trials.on_others(tried))).into_iter().collect();
     let conditions = distinct.iter().zip(&tried).filter_map(|((key, _), tried)| {
         let tried = tried.as_ref()?;
-        Some((key.clone(), (!tried.defeats_a_cache()).then(|| tried.conditions(&others[&tried.edit]))))
+        Some((key.clone(), tried.outcome(&others[&tried.edit])))
     });
-    let conditions: HashMap<_, Option<String>> = conditions.collect();
+    let conditions: HashMap<_, Outcome> = conditions.collect();
     for (system, finding) in findings {
         match (conditions.get(&key(system, finding)), &mut finding.fix) {
-            (Some(Some(text)), Some(fix)) => fix.text.push_str(text),
-            (Some(None), fix) => *fix = None,
+            (Some(Outcome::Conditions(text)), Some(fix)) => fix.text.push_str(text),
+            (Some(Outcome::DefeatsCache), fix) => *fix = Some(Fix::advice(FIX_BESIDE_A_CACHE.to_owned(), true)),
+            (Some(Outcome::Harms), fix) => *fix = None,
             _ => {}
         }
     }
@@ -338,9 +350,15 @@ impl Tried<'_> {
         own.chain(shared).collect()
     }
 
-    /// Whether it turns eviction off in a Redis that needs it, so that the next advice would undo it.
-    fn defeats_a_cache(&self) -> bool {
-        category(&self.finding.id) == Category::Eviction && self.brings.iter().any(|new| category(&new.id) == Category::CacheNeed)
+    fn outcome(&self, others: &[(Site<'_>, Vec<Finding>)]) -> Outcome {
+        if is_correction(self.finding) && self.brings.iter().any(|new| new.severity == Severity::Error) {
+            Outcome::Harms
+        } else if category(&self.finding.id) == Category::Eviction && self.brings.iter().any(|new| category(&new.id) == Category::CacheNeed)
+        {
+            Outcome::DefeatsCache
+        } else {
+            Outcome::Conditions(self.conditions(others))
+        }
     }
 
     fn turns_eviction_on(&self) -> bool {

@@ -5,7 +5,7 @@
 
 use crate::{
     manifest::{ManifestSet, Roles, roles::Sentinel},
-    scenario::steps::{faults::node::last_victim, stage::workload::Redis, words},
+    scenario::steps::{stage::workload::Redis, words},
     survival::run::Run,
 };
 use serde_json::Value;
@@ -22,9 +22,11 @@ pub(super) struct Traits<'a> {
 pub(super) struct Seen {
     /// A fault has not been healed.
     has_lasting_fault: bool,
-    /// The last fault did not hit the master.
-    has_spared_master: bool,
-    /// It hit the master, whose process still runs.
+    /// The last fault hit the master.
+    has_hit_master: bool,
+    /// It hit other pods or their links, and the master's process still runs.
+    has_running_master: bool,
+    /// It hit only the master and is over, and that process still runs.
     has_interrupted_master: bool,
     down_after_ms: u64,
 }
@@ -34,11 +36,15 @@ impl Seen {
         let view = run.view();
         let down_after_ms = view.monitors().map(|(_, monitor)| monitor.down_after_ms).min().unwrap_or(0);
         let mut seen = Self { has_lasting_fault: run.has_lasting_fault(), down_after_ms, ..Self::default() };
-        if let Ok(victim) = last_victim(run) {
-            let was_master = run.observation.borrow().faults.last().is_some_and(|fault| fault.master == victim.pod);
-            let still_runs = victim.run_id.is_some() && view.members.iter().any(|member| member.run_id == victim.run_id);
-            seen.has_spared_master = victim.is_sentinel || !was_master;
-            seen.has_interrupted_master = !seen.has_spared_master && still_runs;
+        let observation = run.observation.borrow();
+        if let Some(fault) = observation.faults.last() {
+            let mut before = observation.view_before(fault).into_iter().flat_map(|before| &before.members);
+            let master = before.find(|member| !member.is_sentinel && member.pod == fault.master && member.run_id.is_some());
+            let still_runs = master.is_some_and(|master| view.members.iter().any(|member| member.run_id == master.run_id));
+            let is_alone = fault.pods.iter().all(|pod| *pod == fault.master);
+            seen.has_hit_master = fault.pods.contains(&fault.master);
+            seen.has_running_master = still_runs && !is_alone;
+            seen.has_interrupted_master = still_runs && is_alone && seen.has_hit_master && !seen.has_lasting_fault;
         }
         seen
     }
@@ -78,7 +84,8 @@ impl Traits<'_> {
             "snapshots" => !role.server.config.saves().is_empty(),
             "ACL users" => self.has_setting("aclfile") || self.has_setting("user"),
             "a lasting fault" => self.seen.has_lasting_fault,
-            "a spared master" => self.seen.has_spared_master,
+            "a fault of the master" => self.seen.has_hit_master,
+            "a running master" => self.seen.has_running_master,
             "an interrupted master" => self.seen.has_interrupted_master,
             _ => return None,
         })

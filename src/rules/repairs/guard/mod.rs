@@ -11,6 +11,7 @@ use crate::{
         applications::is_for_readers,
         roles::{Redis, Server},
     },
+    verdicts::finding::Correction,
 };
 use std::collections::BTreeSet;
 
@@ -18,6 +19,19 @@ use std::collections::BTreeSet;
 const LOGIN: [&str; 7] = ["requirepass", "user", "aclfile", "tls-port", "tls-auth-clients", "protected-mode", "bind"];
 /// The kinds that a repair may add.
 const ADDED: [&str; 2] = ["PersistentVolumeClaim", "ConfigMap"];
+
+/// The fields of a workload whose effects are judged, or that cannot touch data or access.
+const UNDERSTOOD: [&str; 9] = [
+    "resources",
+    "startupProbe",
+    "readinessProbe",
+    "livenessProbe",
+    "image",
+    "replicas",
+    "strategy",
+    "terminationGracePeriodSeconds",
+    "volumeClaimTemplates",
+];
 
 /// What is to be said of a repair that passes.
 #[derive(Debug, Default)]
@@ -103,7 +117,22 @@ pub(crate) fn judge(before: &ManifestSet, after: &ManifestSet, subject: &str) ->
     with_effects(&old, &new, passed)
 }
 
-/// The same for a change of the very setting or field that a step names, which may belong to any workload.
+/// Whether [`judge_correction`] knows what such a change can do.
+pub(super) fn understands(correction: &Correction) -> bool {
+    match correction {
+        Correction::Setting { name, .. } => {
+            !LOGIN.contains(&name.as_str()) && !["port", "tls-", "acl-", "enable-"].iter().any(|start| name.starts_with(start))
+        }
+        Correction::Field { object, pointer, value } => match object.kind.as_str() {
+            "PersistentVolumeClaim" | "PodDisruptionBudget" => pointer.starts_with("/spec/"),
+            "Service" => pointer == "/spec/type" && value.as_ref().is_none_or(|kind| *kind == "ClusterIP"),
+            "Deployment" | "StatefulSet" | "DaemonSet" | "Pod" => pointer.split('/').any(|name| UNDERSTOOD.contains(&name)),
+            _ => false,
+        },
+    }
+}
+
+/// Judges a change of the very setting or field that a step names, which may belong to any workload.
 pub(super) fn judge_correction(before: &ManifestSet, after: &ManifestSet) -> Result<Passed, String> {
     let indices = [Index::of(before), Index::of(after)];
     let [old, new] = indices.each_ref().map(|set| Side { set, roles: Roles::of_index(set) });
@@ -111,8 +140,8 @@ pub(super) fn judge_correction(before: &ManifestSet, after: &ManifestSet) -> Res
     for difference in before.differences(after) {
         let key = &difference.key;
         let [old_refusals, new_refusals] = [before, after].map(|set| set.get(key).map(|object| object.refusals().len()));
-        if key.kind == "NetworkPolicy" || difference.pointer.is_empty() || new_refusals > old_refusals {
-            return Err(format!("it would open, replace or break {key}"));
+        if new_refusals > old_refusals {
+            return Err(format!("the API server would refuse {key}"));
         }
         passed.risks.extend(risk::other_claim(&difference));
     }

@@ -162,7 +162,7 @@ async fn clients_follow(world: &mut World, run: &Run) -> Step {
 }
 
 /// A replica has taken over, and most Sentinels name it. The time counts from the last fault or its healing.
-/// Fix with Sentinels that wait {1}, without a spared master: Lower `down-after-milliseconds` to well below {1}.
+/// Fix with Sentinels that wait {1}, with a fault of the master: Lower `down-after-milliseconds` to well below {1}.
 /// Fix without failover, without replicas: Add a replica and automatic failover, so that clients need not wait for this Redis.
 /// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "another Redis is master within {duration}")]
@@ -197,7 +197,7 @@ async fn there_is_a_master_again(world: &mut World) -> Step {
 
 declare!(the_master_stays: Lasts);
 /// Watches for this long. Fails if the master has changed since the last fault, or since an earlier step saw the new one.
-/// Fix with a spared master, without a majority quorum: Set the quorum to a majority of the Sentinels.
+/// Fix with a running master, without a majority quorum: Set the quorum to a majority of the Sentinels.
 /// Fix with an interrupted master, with Sentinels: Raise `down-after-milliseconds` above the length of the fault.
 /// Fix with an interrupted master, with a cluster: Raise `cluster-node-timeout` above the length of the fault.
 #[then(expr = "the master stays the same for {duration}")]
@@ -206,7 +206,7 @@ async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
 }
 
 /// Fails if another Redis becomes master. Watches for twice `down-after-milliseconds` plus 4 seconds.
-/// Fix with a spared master, without a majority quorum: Set the quorum to a majority of the Sentinels.
+/// Fix with a running master, without a majority quorum: Set the quorum to a majority of the Sentinels.
 /// Fix with an interrupted master: Raise `down-after-milliseconds` above the length of the fault.
 #[then("the same Redis stays master for twice as long as a failover takes")]
 async fn the_same_stays_master(world: &mut World) -> Step {

@@ -3,7 +3,7 @@
 mod eviction;
 mod failover;
 mod long_bound;
-pub(super) mod node;
+mod node;
 mod partition;
 mod placement;
 mod probes;

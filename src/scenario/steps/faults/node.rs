@@ -16,7 +16,7 @@ use cucumber::{then, when};
 use std::time::Duration;
 
 /// The Redis that the last fault hit, as it was before.
-pub(in crate::scenario::steps) fn last_victim(run: &Run) -> Step<Member> {
+pub(super) fn last_victim(run: &Run) -> Step<Member> {
     let observation = run.observation.borrow();
     let victim = observation.faults.last().and_then(|fault| {
         observation.view_before(fault)?.members.iter().find(|member| !member.is_sentinel && fault.pods.contains(&member.pod))

@@ -8,7 +8,7 @@ use crate::{
     verdicts::finding::Correction,
 };
 use serde_json::Value as Json;
-use std::cmp::Ordering;
+use std::{cmp::Ordering, num::NonZeroU32};
 
 /// `None` unless the check names one value of a setting, or of a field of an object.
 pub(super) fn of(check: &Check, kind: &Kind, seen: Option<&Seen>) -> Option<Correction> {
@@ -23,7 +23,7 @@ pub(super) fn of(check: &Check, kind: &Kind, seen: Option<&Seen>) -> Option<Corr
         }
         (_, Part::Whole) => {
             let name = kind.setting().filter(|name| !mentions(name, CREDENTIALS))?.replace("slave", "replica");
-            let value = setting_value(kind.meaning(), &seen?.value.text, wanted(&check.comparison, seen)?)?;
+            let value = setting_value(&name, &seen?.value.text, wanted(&check.comparison, seen)?)?;
             Some(Correction::Setting { name, value })
         }
         _ => None,
@@ -42,18 +42,19 @@ fn wanted<'c>(comparison: &'c Comparison, seen: Option<&Seen>) -> Option<&'c Val
     }
 }
 
-/// Redis does not start with a value of another type than the one that it has.
-fn setting_value(meaning: Meaning, seen: &str, wanted: &Value) -> Option<String> {
+/// `None` unless Redis is known to take a value of this form.
+fn setting_value(name: &str, seen: &str, wanted: &Value) -> Option<String> {
+    let meaning = Meaning::of_setting(name);
     if seen.parse::<i64>().is_ok() {
-        return wanted.spelled(meaning.unit, Units::Redis);
+        let number = wanted.spelled(meaning.unit, Units::Redis)?;
+        let is_special = meaning.specials.iter().any(|(special, _)| *special == number);
+        return (is_special || !number.starts_with(['0', '-'])).then_some(number);
     }
     let text = &wanted.text;
-    let is_valid = if !meaning.choices.is_empty() {
-        meaning.is_choice(text)
-    } else if ["yes", "no"].contains(&seen) {
-        ["yes", "no"].contains(&text.as_str())
-    } else {
-        !text.is_empty() && !wanted.is_number
+    let is_valid = match name {
+        "save" => text.split(' ').count().is_multiple_of(2) && text.split(' ').all(|number| number.parse::<NonZeroU32>().is_ok()),
+        "notify-keyspace-events" => !text.is_empty() && text.chars().all(|class| "AKEg$lshzxetmdn".contains(class)),
+        _ => meaning.is_choice(seen) && meaning.is_choice(text),
     };
     is_valid.then(|| text.clone())
 }
@@ -89,7 +90,13 @@ mod tests {
     #[case("maxclients", "100", "10k", Some("10000"))]
     #[case("appendonly", "no", "'yes'", Some("yes"))]
     #[case("appendonly", "no", "'enabled'", None)]
+    #[case("databases", "16", "0", None)]
+    #[case("timeout", "5", "0", Some("0"))]
+    #[case("timeout", "5", "-1", None)]
+    #[case("save", "", "'60 5'", Some("60 5"))]
+    #[case("save", "", "'every minute'", None)]
+    #[case("notify-keyspace-events", "", "'xE'", Some("xE"))]
     fn a_setting_is_spelled_as_redis_takes_it(#[case] name: &str, #[case] seen: &str, #[case] step: &str, #[case] expected: Option<&str>) {
-        assert_eq!(setting_value(Meaning::of_setting(name), seen, &step.parse().expect("a value")).as_deref(), expected);
+        assert_eq!(setting_value(name, seen, &step.parse().expect("a value")).as_deref(), expected);
     }
 }

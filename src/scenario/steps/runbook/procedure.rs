@@ -106,7 +106,6 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
 
 declare!(the_restore_works: ChecksRestore);
 /// Reads back all acknowledged writes after a restore. If the data was neither deleted nor replaced, the scenario is not tested.
-/// Then run `CONFIG SET appendonly yes`.
 #[then("the restore brings back every acknowledged write")]
 async fn the_restore_works(world: &mut World) -> Step {
     check_restore(world, Failure::violated("the procedure restores nothing: every acknowledged write is lost")).await
@@ -114,7 +113,6 @@ async fn the_restore_works(world: &mut World) -> Step {
 
 declare!(the_restore_works_or_is_ignored: ChecksRestore);
 /// For a document that gives no restore. If no write is back, the scenario is not tested; if only some are, it fails.
-/// Then run `CONFIG SET appendonly yes`.
 #[then("the restore brings back every acknowledged write, or Redis ignores the file")]
 async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
     let reason = format!("{IGNORED}; add your own procedures to README.md as the blocks `# runbook: backup` and `# runbook: restore`");

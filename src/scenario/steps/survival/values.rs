@@ -27,7 +27,7 @@ pub(super) async fn point_at_values(diagnosis: &mut Diagnosis, addresses: &Diagn
         for cause in diagnosis.causes.iter_mut().filter(|cause| cause.place.is_some() && cause.place == finding.place) {
             cause.place = Some(place.clone());
         }
-        finding.place = Some(place);
+        finding.move_to(Some(place));
     }
 }
 
