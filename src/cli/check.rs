@@ -219,7 +219,10 @@ impl Checker<'_> {
                 applications
                     .connections
                     .retain(|connection| !installer.may_serve(connection.address.split(':').next().unwrap_or_default()));
-                self.predicted.remarks.push(format!("{} installs a Redis that is in no file, and was not checked", installer.place));
+                rules::push_new(
+                    &mut self.predicted.remarks,
+                    format!("{} installs a Redis that is in no file, and was not checked", installer.place),
+                );
             }
         }
         let mut findings = rules::without_redis(&index, &applications);

@@ -3,27 +3,47 @@
 use super::is_foreign;
 use crate::{
     base::{products::mentions_redis, root::Root},
-    manifest::{Place, object::files},
+    manifest::{
+        Place,
+        object::files,
+        redis::roles::{Command, commands_of},
+    },
 };
 use std::path::{Path, PathBuf};
 
 /// The extensions of files with commands. A Makefile has none.
 const EXTENSIONS: [&str; 8] = ["", "bash", "md", "mk", "ps1", "sh", "yaml", "yml"];
+/// The options of `helm install` that take no value.
+const SWITCHES: [&str; 11] = [
+    "-i",
+    "--atomic",
+    "--cleanup-on-fail",
+    "--create-namespace",
+    "--debug",
+    "--dependency-update",
+    "--force",
+    "--install",
+    "--reset-values",
+    "--reuse-values",
+    "--wait",
+];
 /// A larger file is no script.
 const MAX_BYTES: u64 = 256 * 1024;
 
 /// A call of `helm` or `kubectl` that makes a Redis.
 pub(crate) struct Installer {
     pub(crate) place: Place,
-    /// One of these is the name of the release or the Service.
-    operands: Vec<String>,
+    /// Of the release or the Service.
+    name: String,
 }
 
 impl Installer {
     /// Whether it may make a Service of this name. A chart puts the name of the release first.
     pub(crate) fn may_serve(&self, host: &str) -> bool {
-        let begins_host = |name: &str| host.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
-        self.operands.iter().any(|name| name.contains(['$', '{']) || begins_host(name))
+        match self.name.split_once(['$', '{']) {
+            Some((known, _)) => host.starts_with(known),
+            None => host == self.name || host.starts_with(&format!("{}-", self.name)),
+        }
     }
 }
 
@@ -59,19 +79,38 @@ fn in_text(text: &str, file: &Path) -> Vec<Installer> {
             command.pop();
             command.extend(lines.next().map(|(next, _)| next));
         }
-        found.extend(operands(&command).map(|operands| Installer { place: Place { line, ..Place::of_file(file) }, operands }));
+        found.extend(installed_by_line(&command).map(|name| Installer { place: Place { line, ..Place::of_file(file) }, name }));
     }
     found
 }
 
-/// `None` if the line installs no Redis.
-fn operands(line: &str) -> Option<Vec<String>> {
-    let words = line.split_whitespace().take_while(|word| !word.starts_with('#')).map(|word| word.trim_matches(['"', '\'', '`', '@']));
-    let mut words = words.skip_while(|word| !["helm", "kubectl"].contains(word));
-    let verbs: &[&str] = if words.next()? == "helm" { &["install", "upgrade"] } else { &["expose"] };
-    words.find(|word| verbs.contains(word))?;
-    let operands: Vec<String> = words.filter(|word| !word.starts_with('-') && !word.contains('=')).map(str::to_owned).collect();
-    operands.iter().any(|word| mentions_redis(word)).then_some(operands)
+/// A CI job, a Makefile and a manual each put something before a command.
+fn installed_by_line(line: &str) -> Option<String> {
+    if !mentions_redis(line) || !["helm", "kubectl"].iter().any(|tool| line.contains(tool)) {
+        return None;
+    }
+    let script = line.trim_start_matches([' ', '\t', '-', '@', '$']).trim_start_matches("run:");
+    commands_of(&["sh", "-c", script].map(serde_json::Value::from)).iter().find_map(installed_by)
+}
+
+/// The name under which a command installs a Redis.
+fn installed_by(command: &Command) -> Option<String> {
+    let mut operands = vec![command.program()];
+    let mut words = command.arguments().iter().map(String::as_str);
+    while let Some(word) = words.next() {
+        if !word.starts_with('-') {
+            operands.push(word);
+        } else if !word.contains('=') && !SWITCHES.contains(&word) {
+            words.next();
+        }
+    }
+    match operands[..] {
+        ["helm", "install" | "upgrade", release, chart, ..] if mentions_redis(chart) && !chart.contains("exporter") => {
+            Some(release.to_owned())
+        }
+        ["kubectl", "expose", _, name, ..] if mentions_redis(name) => Some(name.to_owned()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -83,7 +122,8 @@ mod tests {
     #[case("\t@helm -n a install \\\n  shop oci://example.org/charts/redis", true)]
     #[case("- run: helm install \"$NAME\" bitnami/redis", true)]
     #[case("kubectl expose deployment shop-redis-master --port 6379", true)]
-    #[case("helm install blog bitnami/redis", false)]
+    #[case("helm install blog bitnami/redis -n shop --version $V", false)]
+    #[case("echo helm install shop bitnami/redis", false)]
     #[case("helm install shop ./chart --set redis.enabled=false", false)]
     #[case("# helm install shop bitnami/redis", false)]
     #[case("helm uninstall shop-redis", false)]

@@ -100,10 +100,12 @@ fn a_change_of_an_application_is_named_only_where_a_step_uses_one(#[case] fields
     assert!(!of_redis.output.contains(words), "{}", of_redis.output);
 }
 
-#[test]
-fn a_tool_that_alpine_lacks_is_named() {
-    let manifests = compose("redis:7.0-alpine", "command: [sh, -c, 'bash -c true && exec redis-server']");
-    verify(&manifests, &format!("Given Redis runs\n{PING}"), "").is(0, &["assuming this machine's `bash`"]);
+#[rstest]
+#[case("bash -c true", 4, "has no bash")]
+#[case("command -v bash && bash -c true", 0, "assuming this machine's `bash`")]
+fn a_tool_that_alpine_lacks_is_named(#[case] script: &str, #[case] exit: i32, #[case] words: &str) {
+    let manifests = compose("redis:7.0-alpine", &format!("command: [sh, -c, '{script} && exec redis-server']"));
+    verify(&manifests, &format!("Given Redis runs\n{PING}"), "").is(exit, &[words]);
 }
 
 #[test]
@@ -122,7 +124,8 @@ fn a_privileged_sidecar_is_named() {
 }
 
 #[rstest]
-#[case::docker_would_fail("mkdir /tmp/a && touch /tmp/a/b", 0)]
+#[case::docker_would_fail("mkdir -p /tmp/a; mkdir /tmp/a/b", 4)]
+#[case::any_other_file("mkdir -p /tmp/a; touch /tmp/a/b", 0)]
 #[case::docker_would_keep_the_data("[ -f /tmp/a/b ] || rm -rf /data/*; mkdir -p /tmp/a; touch /tmp/a/b", 4)]
 fn a_fault_names_the_files_that_docker_would_keep(#[case] script: &str, #[case] exit: i32) {
     let manifests = compose("redis:7.0", &format!("command: [sh, -c, '{script} && exec redis-server --appendonly yes']"));

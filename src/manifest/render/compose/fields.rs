@@ -122,14 +122,20 @@ const RECORDED: &[Ignored] = &[
     Ignored { matters: |name| name != "local", ..always("volume_driver", Effect::Helps, Topic::Any) },
 ];
 
-/// These are enforced only for a Redis or Sentinel.
+/// These differ for a service that is no Redis or Sentinel.
 const RECORDED_IN_APPLICATION: &[Ignored] = &[
     always("cap_add", Effect::Hinders, Topic::Start),
     always("cap_drop", Effect::Helps, Topic::Any),
     Ignored { matters: awaits_completion, ..always("depends_on", Effect::Helps, Topic::Start) },
     always("group_add", Effect::Hinders, Topic::Start),
-    always("read_only-root", Effect::Helps, Topic::Any),
+    always("read_only", Effect::Helps, Topic::Any),
+    Ignored { matters: is_unknown_user, ..always("user", Effect::Helps, Topic::Any) },
 ];
+
+fn rows_of_application() -> impl Iterator<Item = &'static Ignored> {
+    let common = RECORDED.iter().filter(|row| RECORDED_IN_APPLICATION.iter().all(|own| own.key != row.key));
+    common.chain(RECORDED_IN_APPLICATION)
+}
 
 fn awaits_completion(dependencies: &Value) -> bool {
     map(dependencies, "").values().any(|needs| needs["condition"] == "service_completed_successfully")
@@ -279,7 +285,7 @@ impl Project {
     pub(super) fn record_ignored_in_application(&self, object: &mut Object) {
         let name = object.service_name().to_owned();
         let service = &self.model["services"][&name];
-        for row in RECORDED.iter().chain(RECORDED_IN_APPLICATION).filter(|row| row.value(service).is_some()) {
+        for row in rows_of_application().filter(|row| row.value(service).is_some()) {
             let place = self.place(&name, &field_of(row.key).replace('.', "/"), "");
             object.places.insert(format!("{IGNORED_IN_APPLICATION}{}", row.key), place);
         }
@@ -303,7 +309,7 @@ impl Object {
     /// The records of a Compose service that is no Redis or Sentinel. Their effects are those on the service itself.
     pub(crate) fn ignored_fields_of_application(&self) -> Vec<Assumption> {
         let mut records = Vec::new();
-        for row in RECORDED.iter().chain(RECORDED_IN_APPLICATION).filter(|_| self.is_of_compose()) {
+        for row in rows_of_application().filter(|_| self.is_of_compose()) {
             if let Some(place) = self.places.get(&format!("{IGNORED_IN_APPLICATION}{}", row.key)) {
                 records.push(row.record(format!("{} of {}", row.name(), self.service_name()), self, place));
             }

@@ -61,6 +61,9 @@ impl<'q> Question<'q> {
         if !is_named && !is_searched && !self.commands.iter().any(prints_version) {
             return None;
         }
+        if self.commands.iter().any(may_compute) {
+            return Some(Version { numbers: 3, is_minimum: false });
+        }
         // A single number in a script is an option or a file descriptor.
         let in_request = Some(Version::numbers_in(&self.arguments())).filter(|numbers| *numbers > 1);
         let is_minimum = in_request.is_none() && self.check.is_some_and(|check| matches!(check.comparison, Comparison::Range(_, None)));
@@ -100,6 +103,11 @@ impl<'q> Question<'q> {
     }
 }
 
+/// Whether it may take any number of a version, or compare it.
+fn may_compute(command: &Command) -> bool {
+    ["[", "[[", "expr", "test"].contains(&command.program()) || ["-d.", "-F.", "."].iter().any(|word| command.has_argument(word))
+}
+
 fn prints_version(command: &Command) -> bool {
     mentions_redis(command.program()) && (command.has_argument("--version") || command.has_argument("-v"))
 }
@@ -117,6 +125,7 @@ mod tests {
     #[case(command("INFO"), r#"the answer does not contain "7.4""#, Some(2), false)]
     #[case(command("INFO"), r#"the field "mem_fragmentation_ratio" of the answer is at most 1.5"#, None, false)]
     #[case(Kind::Script("redis-server  -v 2>&1".into()), r#"the answer contains "v=7.""#, Some(1), false)]
+    #[case(Kind::Script("redis-server -v | cut -d. -f2".into()), "the answer is at most 3", Some(3), false)]
     #[case(Kind::Log, r#"the log of Redis contains "Redis version=7.0""#, Some(2), false)]
     #[case(command("HGET redis_version maxclients"), r#"the answer is "/proc/1""#, None, false)]
     #[case(command("CONFIG GET maxclients"), "the answer is at least 1", None, true)]

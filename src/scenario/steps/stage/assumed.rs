@@ -123,7 +123,12 @@ pub(crate) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -
         records.extend(of_image(stage, applied, &container));
     }
     for object in objects.iter().filter(|object| applied.without_program.iter().all(|without| without.owner != object.key())) {
-        records.extend(object.ignored_fields_of_application().into_iter().map(Assumption::in_application));
+        for record in object.ignored_fields_of_application() {
+            if record.effect == Effect::Decides && record.topic == Topic::Any {
+                records.push(Assumption { effect: Effect::Hinders, ..record.clone() }.about(Topic::Applications));
+            }
+            records.push(record.in_application());
+        }
     }
     let (Ok(set), Ok(roles), Ok(redis)) = (stage.set(), stage.roles(), stage.redis()) else { return records };
     let servers = if stage.case.tagged_event().is_some() {
@@ -131,13 +136,14 @@ pub(crate) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -
     } else {
         Vec::from_iter(roles.servers())
     };
+    for container in objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers()) {
+        if is_stand_in(stage, applied, text(container.json, "/image")) {
+            let is_of_server = servers.iter().any(|server| server.id.workload == container.workload.object.key());
+            records.extend(tools::record(&set, &container, is_of_server));
+        }
+    }
     for object in objects.iter().filter(|object| servers.iter().any(|server| server.id.workload == object.key())) {
         records.extend(object.ignored_fields());
-        for container in Workload::of(object).iter().flat_map(Workload::containers) {
-            if is_stand_in(stage, applied, text(container.json, "/image")) {
-                records.extend(tools::record(&set, &container));
-            }
-        }
     }
     let id = &redis.role.server.id;
     let Some(container) = objects.iter().find(|object| object.key() == id.workload).and_then(|object| object.at(&id.pointer)) else {

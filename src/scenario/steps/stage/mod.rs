@@ -231,6 +231,7 @@ impl Stage {
         if let Some(applied) = &mut self.applied {
             applied.without_program.extend_from_slice(&others.without_program);
             applied.fixtures.extend_from_slice(&others.fixtures);
+            applied.assumed.extend_from_slice(&others.assumed);
             applied.stand_ins.extend(others.stand_ins.iter().cloned());
             applied.pulled.extend(others.pulled.iter().cloned());
         }

@@ -16,26 +16,30 @@ use crate::{
 use std::path::Path;
 
 /// Tools that do the same in GNU and BusyBox, each with the letters of the options for which that holds.
-const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv cut:cdf date:u dirname: false: \
+const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv cut:cdf date:u dirname: expr: false: \
     grep:ABCEFceimnoqsvwx head:cn hostname:fis id:gnu ln:fns ls:Aal md5sum: mkdir:mp mktemp:d mv:f printenv: pwd: rm:Rfrv rmdir: \
-    sed:Eeinr seq: sha1sum: sha256sum: sleep: sort:nru sync: tail:cfn tee:a touch: tr:cds true: uniq:c wc:clw whoami:";
+    sed:Eeinr seq: sha1sum: sha256sum: sleep: sort:nru sync: tail:cfn tee:a touch: tr:cds true: uniq:c wc:clw whoami: \
+    readlink:f stat:Lc uname:amnrs xargs:Inr";
 /// The shell of BusyBox has these, and that of Debian does not.
 const ONLY_IN_ASH: [&str; 3] = ["[[", "let", "source"];
 /// Scripts often call these, and the official images on Debian do not have them.
 const NOT_IN_DEBIAN: &str =
     "curl dig envsubst host ip jq kubectl nc netstat nslookup pgrep ping pkill ps python python3 ss sudo sysctl wget";
+const NOT_IN_ALPINE: &str = "bash curl dig envsubst jq kubectl perl python python3 sudo";
+/// These install a tool, or ask whether there is one.
+const FINDS_TOOLS: [&str; 6] = ["apk", "apt", "apt-get", "command", "type", "which"];
 
 /// The record for a container that runs on a stand-in; `None` if its commands do the same as in the image.
-pub(super) fn record(set: &ManifestSet, container: &Container<'_>) -> Option<Assumption> {
+pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server: bool) -> Option<Assumption> {
     let image = container.image();
     let written = text(container.json, "/image");
     let is_shell = ["library/alpine", "library/busybox"].contains(&image.repository.as_str());
     if !image.is_official() && !is_shell {
         return None;
     }
-    let first = container.json["command"][0].as_str().unwrap_or_else(|| text(container.json, "/args/0"));
-    if image.is_alpine() && first.rsplit('/').next() == Some("bash") {
-        let text = format!("{written} has no bash, and its stand-in has; use `sh`, or run with access to the registry");
+    let index = Index::of(set);
+    if let Some(tool) = missing_at_start(&index, container, is_of_server) {
+        let text = format!("{written} has no {tool}, and its stand-in has; do without it, or run with access to the registry");
         return Some(Assumption::new(Kind::StandIn, Effect::Decides, written, text));
     }
     let object = container.workload.object;
@@ -43,7 +47,7 @@ pub(super) fn record(set: &ManifestSet, container: &Container<'_>) -> Option<Ass
     let applets = shell::applets_for(files.map(|files| &files.json["data"]).chain([&object.json["spec"]]));
     let needs_busybox = is_shell || image.is_alpine();
     let mut tools = Vec::new();
-    for command in Script::all_commands(&Index::of(set), container) {
+    for command in Script::all_commands(&index, container) {
         let differs = if needs_busybox {
             differs_from_alpine(&command, |tool| applets.contains_key(tool))
         } else {
@@ -59,7 +63,23 @@ pub(super) fn record(set: &ManifestSet, container: &Container<'_>) -> Option<Ass
     let tools = tools.join(", ");
     let install = if needs_busybox && which::which("busybox").is_err() { "install busybox-static, or " } else { "" };
     let text = format!("{written} may lack {tools} of this machine, or behave differently; {install}run with access to the registry");
-    Some(Assumption::new(Kind::StandIn, Effect::Helps, format!("this machine's {tools}"), text))
+    let record = Assumption::new(Kind::StandIn, Effect::Helps, format!("this machine's {tools}"), text);
+    Some(if is_of_server { record } else { record.in_application() })
+}
+
+/// A tool of this machine without which the container may not start, and which an official image does not have.
+fn missing_at_start(set: &Index<'_>, container: &Container<'_>, is_of_server: bool) -> Option<String> {
+    let image = container.image();
+    let mut commands = Script::up_to(set, container).pop().filter(|_| image.is_official())?.start;
+    // The script of an application may have nothing to do with the guarantee.
+    if !is_of_server {
+        commands.truncate(1);
+    }
+    let missing = if image.is_alpine() { NOT_IN_ALPINE } else { NOT_IN_DEBIAN };
+    let unprepared = commands.iter().map(Command::program).take_while(|tool| !FINDS_TOOLS.contains(tool));
+    // Scripts go on if they cannot tune the kernel.
+    let mut needed = unprepared.filter(|tool| *tool != "sysctl");
+    needed.find(|tool| missing.split(' ').any(|name| name == *tool) && is_on_machine(tool)).map(str::to_owned)
 }
 
 fn differs_from_alpine(command: &Command, is_applet: impl Fn(&str) -> bool) -> bool {
