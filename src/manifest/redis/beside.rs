@@ -3,7 +3,12 @@
 use super::roles::clients::may_name_outside_host;
 use crate::{
     base::products,
-    manifest::{Container, Index, ManifestSet, Object, Roles, Workload, compose::Restart, is_built_in, roles::Redis},
+    manifest::{
+        Container, Index, ManifestSet, Object, Roles, Workload,
+        compose::Restart,
+        is_built_in,
+        roles::{Redis, Script},
+    },
 };
 use std::collections::BTreeSet;
 
@@ -30,8 +35,7 @@ impl ManifestSet {
             let object = workload.object;
             let runs_once = object.kind() == "Job" || object.restart() != Restart::Always;
             let has_tools = workload.containers().all(|container| container.init || container.image().family().is_some());
-            let spec = object.json["spec"].to_string().to_lowercase();
-            let forms_cluster = is_cluster && ["--cluster", "cluster meet"].iter().any(|words| spec.contains(words));
+            let forms_cluster = is_cluster && workload.containers().any(|container| joins_nodes(&index, &container));
             let is_for_it = forms_cluster || roles.clients.iter().any(|client| client.id.workload == object.key());
             let sets_it_up = runs_once && has_tools && is_for_it;
             if sets_it_up && !workload.containers().any(|container| may_name_outside_host(&index, &container)) {
@@ -40,6 +44,11 @@ impl ManifestSet {
         }
         jobs
     }
+}
+
+fn joins_nodes(set: &Index<'_>, container: &Container<'_>) -> bool {
+    let phrases = ["cluster create", "cluster add-node", "cluster meet"];
+    Script::all_commands(set, container).iter().any(|command| phrases.iter().any(|phrase| command.is_given(phrase)))
 }
 
 fn is_exporter(container: &Container<'_>, roles: &Roles) -> bool {

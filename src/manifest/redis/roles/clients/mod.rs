@@ -100,7 +100,7 @@ pub(in crate::manifest) fn may_name_outside_host(set: &Index<'_>, container: &Co
     let from = container.workload.object.namespace();
     let (inside, outside): (Vec<&Object>, Vec<&Object>) = set.all.of_kind("Service").partition(|service| has_pods(set, service));
     let mut texts = texts(container, &environment, &files);
-    texts.any(|text| outside.iter().any(|service| mentions(text, service)) || has_other_host(text, &inside, from))
+    texts.any(|text| outside.iter().any(|service| mentions(text, service, from)) || has_other_host(text, &inside, from))
 }
 
 /// An ExternalName Service ignores its selector, and one without a selector has endpoints that can be anywhere.
@@ -110,7 +110,11 @@ fn has_pods<'s>(set: &Index<'s>, service: &'s Object) -> bool {
 }
 
 /// Whether a text has the name of the Service as a word, or one of the variables that hold its address.
-fn mentions(text: &str, service: &Object) -> bool {
+fn mentions(text: &str, service: &Object, from: &str) -> bool {
+    if service.namespace() != from {
+        // A variable may stand for the namespace.
+        return [service.namespace(), "$"].iter().any(|rest| text.to_ascii_lowercase().contains(&format!("{}.{rest}", service.name())));
+    }
     let prefix = service.name().to_ascii_uppercase().replace('-', "_");
     let has_variable = ["_SERVICE_HOST", "_PORT"].iter().any(|ending| text.contains(&format!("{prefix}{ending}")));
     has_variable || words(text).any(|word| word.eq_ignore_ascii_case(service.name()))
@@ -211,6 +215,8 @@ mod tests {
     #[case("redis-cli -u redis://old.example:6379 FLUSHALL", false)]
     #[case::external_name("redis-cli -h managed FLUSHALL", false)]
     #[case::external_name_in_full("redis-cli -u redis://managed.default.svc:6379 FLUSHALL", false)]
+    #[case::of_another_namespace("redis-cli -h queue.shop FLUSHALL", false)]
+    #[case::only_its_name("redis-cli -h redis DEL queue", true)]
     #[case::no_selector("redis-cli -h ${HOST:-old-cache} FLUSHALL", false)]
     #[case::by_its_variable("redis-cli -h $OLD_CACHE_SERVICE_HOST FLUSHALL", false)]
     fn a_job_that_names_an_outside_host_does_not_only_set_redis_up(#[case] script: &str, #[case] sets_up: bool) {
@@ -223,10 +229,26 @@ mod tests {
 ---
 {apiVersion: v1, kind: Service, metadata: {name: old-cache}, spec: {ports: [{port: 6379}]}}
 ---
+{apiVersion: v1, kind: Service, metadata: {name: queue, namespace: shop}, spec: {type: ExternalName, externalName: cache.example}}
+---
 {apiVersion: batch/v1, kind: Job, metadata: {name: seed}, spec: {template: {spec: {restartPolicy: Never, containers: [
   {name: c, image: redis, env: [{name: REDIS_HOST, value: redis}], command: [sh, -c, 'SCRIPT']}]}}}}";
         let set = ManifestSet::parse(&yaml.replace("SCRIPT", script), "a.yaml").expect("manifests");
         assert_eq!(set.setting_redis_up(&Roles::of(&set)).len(), usize::from(sets_up));
+    }
+
+    #[rstest]
+    #[case("until echo yes | redis-cli --cluster create $NODES; do sleep 1; done", 1)]
+    #[case("for node in $NODES; do redis-cli -h $FIRST CLUSTER MEET $node 6379; done", 1)]
+    #[case("echo next, run redis-cli --cluster create; redis-cli -h $OLD FLUSHALL", 0)]
+    fn a_message_forms_no_cluster(#[case] script: &str, #[case] jobs: usize) {
+        let yaml = "
+{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {containers: [{name: c, image: redis, args: [--cluster-enabled, 'yes']}]}}
+---
+{apiVersion: batch/v1, kind: Job, metadata: {name: form}, spec: {template: {spec: {restartPolicy: Never, containers: [
+  {name: c, image: redis, command: [sh, -c, 'SCRIPT']}]}}}}";
+        let set = ManifestSet::parse(&yaml.replace("SCRIPT", script), "a.yaml").expect("manifests");
+        assert_eq!(set.setting_redis_up(&Roles::of(&set)).len(), jobs);
     }
 
     #[rstest]
