@@ -21,6 +21,10 @@ pub(crate) fn entries(report: &Value) -> Result<Vec<Entry>> {
             entries.push(entry(&deployment, name, fate, &result["reason"]));
         }
     }
+    // Two runs in which Redis never got any data have nothing to agree on.
+    if !entries.iter().any(|entry| matches!(entry.outcome, Outcome::Keeps | Outcome::Waits | Outcome::Loses)) {
+        entries[0].outcome = Outcome::Broken;
+    }
     let mut findings = BTreeMap::new();
     for finding in report["findings"].as_array().into_iter().flatten() {
         findings.insert(format!("{} {}", text_of(finding, "severity")?, text_of(finding, "id")?), &finding["text"]);
@@ -72,6 +76,7 @@ mod tests {
     #[case::the_same((1, "loses", "error"), (1, "loses", "error"), true)]
     #[case::another_fate((0, "keeps", "warning"), (0, "loses", "warning"), false)]
     #[case::another_severity((1, "loses", "warning"), (1, "loses", "error"), false)]
+    #[case::started_nowhere((1, "never-starts", "error"), (1, "never-starts", "error"), false)]
     #[case::tested_nowhere((4, "not-tried", "untested"), (4, "not-tried", "untested"), false)]
     fn only_equal_verdicts_show_parity(#[case] local: (u8, &str, &str), #[case] kind: (u8, &str, &str), #[case] holds: bool) {
         let reports = [[report(Target::Local, local), report(Target::Kind, kind)]];
