@@ -99,6 +99,7 @@ fn words(survival: &Survival, standing: Standing) -> String {
         Fate::NotTried if survival.details.only_workers => return of_workers(survival).into(),
         Fate::NotTried if standing == Standing::Violated => return "FAILS before the event".into(),
         Fate::NotTried => return "not tested".into(),
+        Fate::Keeps if survival.doubt().is_some() => format!("{keeps} in this run"),
         Fate::Keeps => keeps,
         Fate::Waits if survival.event.traits().master.is_some() => format!("waits for its master, then {keeps}"),
         Fate::Waits => format!("waits for its node, then {keeps}"),
@@ -190,6 +191,7 @@ pub(super) fn so_far(survival: &Survival, standing: Standing, style: &Style) -> 
 pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
     match survival.fate {
         _ if standing >= Standing::Broken || survival.loses() || survival.stays_down() => Paint::Bad,
+        _ if survival.doubt().is_some() => Paint::Odd,
         Fate::Keeps if standing == Standing::Holds && survival.lost_in_flight().is_none() => Paint::Good,
         _ => Paint::Odd,
     }
@@ -285,6 +287,7 @@ fn outcome(result: &Outcome<'_>) -> (u8, &'static str) {
         Fate::NotTried if result.details.only_workers => (9, "with only its workers"),
         Fate::NotTried => (8, "not tested"),
         _ if result.worst.lost_in_flight().is_some() => (2, "lost the last writes"),
+        _ if result.worst.doubt().is_some() => (1, "kept in this run"),
         Fate::Waits => (1, "kept after waiting"),
         Fate::Keeps => (0, "kept"),
     }

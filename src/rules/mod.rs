@@ -38,6 +38,7 @@ use crate::{
     },
     survival::{
         Event,
+        events::Replacement,
         observation::Observation,
         result::{Symptom, SymptomKind},
     },
@@ -143,8 +144,18 @@ pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &
     Diagnosis { findings, causes, race }
 }
 
+/// An upgrade replaces the pods as a rollout does, and can lose data in the same way.
+fn race_of(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
+    let mut race = (rule.race)(facts).filter(|race| race.impact != Impact::Hint)?;
+    let is_of_rollout = race.event.is_some_and(|event| event.traits().replacement == Some(Replacement::ByStrategy));
+    if is_of_rollout && observation.is_upgrade() && rule.category == Category::DataRisk {
+        race.event = observation.event;
+    }
+    Some(race)
+}
+
 fn can_lose_by_race(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> bool {
-    rule.category == Category::DataRisk && (rule.race)(facts).is_some_and(|race| race.event == observation.event)
+    rule.category == Category::DataRisk && race_of(rule, facts, observation).is_some_and(|race| race.event == observation.event)
 }
 
 fn explain_symptoms(facts: &Facts<'_>, observation: &Observation, symptoms: &[Symptom]) -> (Vec<Draft>, Vec<Cause>) {
@@ -200,7 +211,7 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
     let confirmed = drafts.len();
     for rule in causes::RULES {
         // An operator configures its servers while they run, so their manifests predict nothing.
-        let predictions = if observation.operator.is_some() { Vec::new() } else { irrefutable(rule, facts) };
+        let predictions = if observation.operator.is_some() { Vec::new() } else { irrefutable(rule, facts, observation) };
         for risk in predictions.into_iter().map(Explanation::predicted).chain((rule.inspect)(facts, observation)) {
             let is_known = drafts[..confirmed].iter().any(|known| known.is(rule) && known.finding.subject == risk.subject);
             // At an upgrade the settings that were read are those of the old manifests.
@@ -219,9 +230,9 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
 }
 
 /// The predictions of a rule that stand although a run did not show them.
-fn irrefutable(rule: &Rule, facts: &Facts<'_>) -> Vec<Explanation> {
+fn irrefutable(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     let mut predictions = (rule.predict)(facts);
-    if let Some(race) = (rule.race)(facts).filter(|race| race.impact != Impact::Hint) {
+    if let Some(race) = race_of(rule, facts, observation) {
         predictions.push(Explanation { why: format!("{}. A run can miss this by chance", race.why), ..race });
     }
     predictions

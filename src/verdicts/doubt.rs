@@ -14,6 +14,15 @@ pub(crate) enum Doubt {
     UnreadAttempt,
 }
 
+impl Doubt {
+    pub(super) fn remedy(self) -> &'static str {
+        match self {
+            Self::Race => "Fix the warning about the race.",
+            Self::UnreadAttempt => "Run it again on a less busy machine.",
+        }
+    }
+}
+
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -29,9 +38,10 @@ impl Survival {
         self.details.doubt.filter(|_| self.fate <= Fate::Waits && !self.loses())
     }
 
-    /// Whether the config file states a use that needs its data.
+    /// Whether the config file states a use that needs its data at this event.
     pub(super) fn must_keep_data(&self) -> bool {
         let stated = self.details.purpose.as_ref().filter(|purpose| purpose.origin == Origin::Stated);
-        !self.details.for_development && stated.is_some_and(|purpose| purpose.kind != Use::Cache)
+        let applies = !self.details.for_development && !self.event.changes_manifests();
+        applies && stated.is_some_and(|purpose| purpose.kind != Use::Cache)
     }
 }

@@ -57,7 +57,8 @@ fn loss(survival: &Survival, limit: Duration) -> Measured {
 }
 
 fn unproven(survival: &Survival) -> Option<Finding> {
-    let text = format!("Not proven that {} keeps its writes at {}: {}.", survival.name(), survival.event, survival.doubt()?);
+    let doubt = survival.doubt()?;
+    let text = format!("Not proven that {} keeps its writes at {}: {doubt}. {}", survival.name(), survival.event, doubt.remedy());
     Some(survival.finding("limit-not-measured", Severity::Untested, text))
 }
 

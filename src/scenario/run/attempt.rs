@@ -2,6 +2,7 @@
 
 use super::{Round, end::End, load::Throttle};
 use crate::{
+    base::assumption::{Assumption, Effect, Kind},
     scenario::{
         case::Case,
         steps::{
@@ -130,10 +131,12 @@ impl Attempt {
 /// Limits a pass that follows an attempt whose writes are unknown.
 fn doubt_writes(result: &mut ScenarioResult) {
     let doubt = Doubt::UnreadAttempt;
+    let record = Assumption::new(Kind::Repeated, Effect::Narrows, "Redis in the first attempt", doubt.to_string());
     match &mut result.survival {
         Some(event) => event.details.doubt = Some(doubt),
-        None => result.qualify(vec![Qualifier::NotAsked { member: "Redis in the first attempt".into(), reason: doubt.to_string() }]),
+        None => result.qualify(vec![Qualifier::of(&record)]),
     }
+    result.assumed.push(record);
 }
 
 impl Retry {

@@ -237,6 +237,7 @@ impl Changes {
                 let turn = if turn == Turn::AsBad && syncs_less { Turn::Worse } else { turn };
                 let is_broken = |(key, works): (_, &bool)| !works && old.is_some_and(|old| old.connections.get(key) == Some(&true));
                 let turn = if turn != Turn::Accepted && seen.connections.iter().any(is_broken) { Turn::Worse } else { turn };
+                let turn = if turn == Turn::Same && seen.has_new_doubt(old) { Turn::Unknown } else { turn };
                 let turn = seen.turn_of_workers(old).filter(|_| turn != Turn::Accepted).map_or(turn, |own| own.min(turn));
                 let mut findings: Vec<usize> = seen.findings.iter().map(|index| indices[*index]).collect();
                 let is_untested = seen.unstarted && Turn::BAD.contains(&turn);
@@ -284,9 +285,8 @@ impl Changes {
             let known = of_base.iter().map(|reported| &reported.finding).filter(|finding| !is_other(&finding.subject));
             let known: Vec<&String> = known.map(|finding| &finding.id).collect();
             let keeps = Found::Fate(survival::Fate::Keeps);
-            let kept = old.iter().any(|old| {
-                old.has(|traits| traits.replacement == Some(Replacement::ByStrategy)) && old.key.0 == seen.key.0 && old.found == keeps
-            });
+            let is_rollout = |old: &&Seen| old.has(|traits| traits.replacement == Some(Replacement::ByStrategy)) && old.key.0 == seen.key.0;
+            let kept = old.iter().filter(is_rollout).any(|old| old.found == keeps);
             let is_bad = seen.for_use(seen.found).is_bad();
             let turn = match seen.found.rank() {
                 _ if seen.accepted => Turn::Accepted,
@@ -294,6 +294,7 @@ impl Changes {
                 None => Turn::Unknown,
                 _ if seen.untested => Turn::Unknown,
                 _ if is_bad || !seen.errors.is_empty() => Turn::AsBad,
+                _ if seen.has_new_doubt(old.iter().find(is_rollout)) => Turn::Unknown,
                 _ => Turn::Same,
             };
             let before = Some(if matches!(turn, Turn::Worse | Turn::Accepted) { keeps } else { seen.found });

@@ -13,6 +13,7 @@ use crate::{
     },
     verdicts::{
         Standing, Verdict,
+        doubt::Doubt,
         finding::{Basis, Severity},
         rule_ids, survival,
     },
@@ -42,6 +43,8 @@ pub(super) struct Seen {
     pub(super) workers: BTreeMap<String, Option<bool>>,
     /// One of them says that something was not tested.
     pub(super) untested: bool,
+    /// Why the kept writes prove nothing, unless the user has accepted that.
+    pub(super) doubt: Option<Doubt>,
     /// Redis did not start at all, so no event was tried.
     pub(super) unstarted: bool,
     /// The user has accepted all that the run proved.
@@ -68,6 +71,12 @@ impl Seen {
     /// Whether a replica took over and clients followed it.
     pub(super) fn fails_over(&self) -> bool {
         self.has(|traits| traits.master == Some(Master::Down)) && self.found == Found::Fate(survival::Fate::Keeps) && self.errors.is_empty()
+    }
+
+    /// Whether its data matters, and is in doubt for a reason that the base does not have.
+    pub(super) fn has_new_doubt(&self, old: Option<&Self>) -> bool {
+        let is_old_race = old.is_some_and(|old| old.doubt == Some(Doubt::Race) || !old.errors.is_empty());
+        !self.may_lose_data && self.doubt.is_some_and(|doubt| doubt != Doubt::Race || !is_old_race)
     }
 
     /// Worse if a worker that listened again no longer does; unknown if one was not tested.
@@ -156,10 +165,13 @@ pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
                 }
             }
             let proven = || own().filter(|finding| finding.basis == Basis::Observed);
+            let is_race_accepted = own().any(|finding| finding.basis == Basis::Predicted && finding.accepted.is_some());
+            let doubt = result.worst.doubt().filter(|doubt| *doubt != Doubt::Race || !is_race_accepted);
+            let reason = reason.map(str::to_owned).or(doubt.map(|doubt| doubt.to_string()));
             all.push(Seen {
                 key: (redis.redis.to_owned(), redis.container.to_owned(), event.words()),
                 found: Found::Fate(if is_broken { survival::Fate::NotTried } else { result.fate }),
-                why: causes.iter().map(ToString::to_string).chain(reason.map(str::to_owned)).collect(),
+                why: causes.iter().map(ToString::to_string).chain(reason).collect(),
                 place: causes.into_iter().find_map(|cause| cause.place),
                 errors: errors().map(|error| error.id.clone()).collect(),
                 observed: proven().filter(|finding| finding.severity == Severity::Warning).map(|finding| finding.id.clone()).collect(),
@@ -167,6 +179,7 @@ pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
                 unstarted: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
                 accepted: proven().next().is_some() && proven().all(|finding| finding.accepted.is_some()) && errors().next().is_none(),
                 may_lose_data: result.details.purpose.as_ref().is_some_and(|its| (its.kind, its.origin) == (Use::Cache, Origin::Stated)),
+                doubt,
                 connections,
                 workers: result.details.workers.iter().map(|one| (one.workload.clone(), one.listens.verdict())).collect(),
                 findings,

@@ -148,6 +148,18 @@ fn losing_the_race_with_the_last_snapshot_is_not_worse(#[case] event: Event, #[c
 }
 
 #[rstest]
+#[case::new(false, Exit::Undecided)]
+#[case::old(true, Exit::Conformant)]
+fn a_lucky_run_passes_no_new_race(#[case] is_old: bool, #[case] exit: Exit) {
+    let [before, after] = [is_old, true].map(|has_race| {
+        let mut survival = Survival::sample(Event::Rollout, Fate::Keeps, None);
+        survival.details.doubt = has_race.then_some(crate::verdicts::doubt::Doubt::Race);
+        Verdict::of_events([survival])
+    });
+    assert_eq!(compared(&before, &after).exit(false).exit, exit);
+}
+
+#[rstest]
 #[case(Use::Cache, Origin::Stated, Fate::Loses, Exit::Conformant)]
 #[case(Use::Cache, Origin::Stated, Fate::NeverStarts, Exit::Violated)]
 #[case(Use::Cache, Origin::Name, Fate::Loses, Exit::Violated)]

@@ -411,6 +411,7 @@ fn sentinels_in_pods_of_their_own_find_no_redis_on_loopback(#[values("127.0.0.1"
 
 #[rstest::rstest]
 #[case::an_overlap("pods-overlap", "kind: Deployment", "rollout", true)]
+#[case::an_upgrade("pods-overlap", "kind: Deployment", "upgrade", true)]
 #[case::another_event("pods-overlap", "kind: Deployment", "container-killed", false)]
 #[case::no_overlap("pods-overlap", "kind: Deployment\nspec: {strategy: {type: Recreate}}", "rollout", false)]
 #[case::a_quick_restart("empty-master-wipes-replicas", &format!("{SENTINELS}\ncontainer: {{args: [--save, '']}}"), "container-killed", true)]
