@@ -44,7 +44,9 @@ fn print_predictions(arguments: &Arguments, what: &What) -> Result<(), Problem> 
         }
         let options = selection.load_options(&config);
         let inventory = runtime()?.block_on(Box::pin(Inventory::load(&paths, OnBuildError::RepairCopy, &options))).map_err(problem_of)?;
-        print_error(predictions(&predict(inventory, &config)?, &Style::PLAIN).trim_end());
+        let mut predicted = predict(inventory, &config)?;
+        predicted.verbose = matches!(&arguments.command, Command::Verify(verify) if verify.verbose);
+        print_error(predictions(&predicted, &Style::PLAIN).trim_end());
     }
     Ok(())
 }

@@ -220,6 +220,15 @@ fn accept_lines(compared: &Compared) -> Option<String> {
     (!entries.is_empty()).then(|| format!("accept:\n{entries}"))
 }
 
+/// The title of each finding, behind its number if the terminal shows it.
+pub(super) fn headlines(compared: &Compared) -> Vec<String> {
+    let findings = &compared.changes.findings;
+    let shown = compared.changes.findings_to_show(compared.strict);
+    let numbers = super::shared::numbers(&shown.iter().map(|index| findings[*index].clone()).collect::<Vec<_>>());
+    let number = |index: usize| shown.binary_search(&index).ok().and_then(|position| numbers.get(&position));
+    findings.iter().enumerate().map(|(index, reported)| super::shared::headline(reported, number(index))).collect()
+}
+
 /// For the terminal: what differs, and the verdict as the last line.
 pub(super) fn text(compared: &Compared, style: &Style) -> String {
     let mut out = String::new();
@@ -319,7 +328,10 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     }
     if !shown.is_empty() {
         out.push_str("\n<details><summary>Findings and fixes</summary>\n\n");
-        out.extend(shown.iter().map(|index| format!("* {}\n", plain(&changes.findings[*index].finding.to_string()))));
+        let headlines = headlines(compared);
+        for &index in &shown {
+            let _ = writeln!(out, "* **{}**<br>{}", plain(&headlines[index]), plain(&changes.findings[index].finding.to_string()));
+        }
         out.push_str("\n</details>\n");
     }
     out.extend(old_findings(changes, &shown).map(|line| format!("\n{}\n", plain(&line))));
@@ -454,8 +466,8 @@ StatefulSet shop/redis in k8s
   node lost    waits for its node, then keeps all writes → LOSES writes [1]
   as good as before: container killed
 
-[1] warning[survival] StatefulSet shop/redis
-    the data directory /data is an emptyDir
+[1] warning[survival]: Redis does not survive an event
+    StatefulSet shop/redis: the data directory /data is an emptyDir
       --> redis.yaml:23:9
 
 Remarks

@@ -86,7 +86,12 @@ fn with_subject(reported: &Reported, names_system: bool) -> String {
 pub(super) fn body(fault: &Shared<'_>, names_system: bool, most_evidence: usize, style: &Style) -> String {
     let reported = fault.first;
     let mut finding = reported.finding.clone();
-    finding.evidence.truncate(most_evidence);
+    if finding.evidence.len() > most_evidence {
+        // The last line is the symptom.
+        let last = finding.evidence.pop().unwrap_or_default();
+        finding.evidence.truncate(most_evidence - 1);
+        finding.evidence.push(format!("… {last}"));
+    }
     let others = fault.other_locations();
     let also = others.join(if others.len() > MOST_LINES { ", " } else { "\n" });
     let width = style.width.unwrap_or(usize::MAX);

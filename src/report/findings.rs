@@ -160,12 +160,8 @@ pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
         finding(SURVIVAL, title_of_turn(first.turn), &text, first.place.as_ref(), &first.system, first.turn.fails(compared.strict))
     };
     let fails = |index| explained.iter().any(|change| change.turn.fails(compared.strict) && change.findings.contains(&index));
-    let shown = compared.changes.findings_to_show(compared.strict);
-    let numbers = shared::numbers(&shown.iter().map(|index| compared.changes.findings[*index].clone()).collect::<Vec<_>>());
-    let headline = |index: usize, reported: &Reported| {
-        shared::headline(reported, shown.binary_search(&index).ok().and_then(|position| numbers.get(&position)))
-    };
-    let mut all = of_rules(&compared.changes.findings, headline, fails);
+    let headlines = super::change::headlines(compared);
+    let mut all = of_rules(&compared.changes.findings, |index, _| headlines[index].clone(), fails);
     all.extend(changes.chunk_by(alike).map(of));
     all.extend(
         compared.changes.error.iter().map(|error| finding("gate", "The change could not be tested", &error.reason, None, ".", true)),

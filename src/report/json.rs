@@ -80,7 +80,9 @@ fn problem(problem: &Problem<'_, '_>) -> Value {
     });
     if let Some(place) = problem.source.place() {
         entry["file"] = json!(place.file.display().to_string());
-        entry["line"] = json!(place.line);
+        if place.line > 0 {
+            entry["line"] = json!(place.line);
+        }
     }
     entry
 }

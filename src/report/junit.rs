@@ -71,6 +71,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
 /// Writes the report of `gate`: a case for each event of a Redis and for each guarantee.
 pub(super) fn change(compared: &Compared, _: &Style) -> String {
     let (changes, mut suite) = (&compared.changes, TestSuite::new(format!("{} compared with {}", compared.head, compared.base)));
+    let headlines = super::change::headlines(compared);
     for change in &changes.changes {
         let mut status = match change.turn {
             turn if turn.fails(compared.strict) => Status::non_success(Failure),
@@ -81,8 +82,8 @@ pub(super) fn change(compared: &Compared, _: &Style) -> String {
         if change.turn.fails(compared.strict) {
             status.set_type("worse");
         }
-        let findings = change.findings.iter().map(|&index| &changes.findings[index].finding);
-        let findings: Vec<String> = findings.flat_map(|finding| [finding.title(), finding.to_string()]).collect();
+        let lines = |&index: &usize| [headlines[index].clone(), changes.findings[index].finding.to_string()];
+        let findings: Vec<String> = change.findings.iter().flat_map(lines).collect();
         suite.add_test_case(case(&change.system, &format!("{}: {}", change.subject, change.what), status, &findings));
     }
     let undecided = changes.undecided.iter().map(|reason| ("not tested", Status::skipped(), reason));

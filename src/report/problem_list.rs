@@ -33,6 +33,7 @@ pub(super) enum Detail {
 pub(super) fn text(run: &Run, problems: &[Problem<'_, '_>], detail: Detail, style: &Style) -> String {
     let mut out = String::new();
     let shown_whole = if detail == Detail::Verbose { problems.len() } else { SHOWN_WHOLE };
+    let of_each = if detail == Detail::Abridged && problems.len() <= SHOWN_WHOLE { Detail::Usual } else { detail };
     for section in problems.chunk_by(|one, next| one.urgency.heading() == next.urgency.heading()) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, section[0].urgency.heading()));
         for (position, problem) in section.iter().enumerate() {
@@ -40,7 +41,7 @@ pub(super) fn text(run: &Run, problems: &[Problem<'_, '_>], detail: Detail, styl
                 out.push('\n');
             }
             if problem.number <= shown_whole {
-                whole(&mut out, run, problem, detail, style);
+                whole(&mut out, run, problem, of_each, style);
             } else {
                 out.push_str(&diagnostic::one_line(&heading(problem, style), problem.source.place(), style));
             }
@@ -92,15 +93,15 @@ fn whole(out: &mut String, run: &Run, problem: &Problem<'_, '_>, detail: Detail,
 /// A further failure or finding with the cause of the problem.
 fn repeat(out: &mut String, run: &Run, problem: &Problem<'_, '_>, source: &Source<'_, '_>, detail: Detail, style: &Style) {
     let title = source.title();
-    let is_new = title != problem.source.title();
+    // A finding of a rule with the same title is the one that the problem shows as its cause.
+    let is_of_step = source.findings().iter().all(|(_, finding)| !finding.is_of_rule());
+    let has_details = is_of_step && detail == Detail::Verbose;
+    let is_new = has_details || title != problem.source.title();
     match source {
         Source::Failure(reason) if !reason.scenario.is_blocked() => {
             row(out, "violates", &violation::shortened(reason.headline().lines().next().unwrap_or_default()), style);
         }
-        // A finding of a rule with the same title is the one that the problem shows as its cause.
-        Source::Finding(fault) if is_new || detail == Detail::Verbose && !fault.first.finding.is_of_rule() => {
-            row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style)
-        }
+        Source::Finding(fault) if is_new => row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style),
         _ => return,
     }
     if detail == Detail::Verbose {
@@ -117,8 +118,7 @@ fn details(out: &mut String, run: &Run, source: &Source<'_, '_>, detail: Detail,
             return;
         }
         Source::Crash(scenario) => rows_of_crash(scenario),
-        Source::Failure(reason) if detail == Detail::Abridged => violation::rows(reason.scenario),
-        Source::Failure(reason) => rows_of_failure(run, reason),
+        Source::Failure(reason) => rows_of_failure(run, reason, detail),
     };
     for (name, text) in rows {
         let lines: Vec<&str> = text.lines().collect();
@@ -139,11 +139,13 @@ fn rows_of_crash(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
 }
 
 /// Everything that a reader needs about what did not hold for one reason.
-fn rows_of_failure(run: &Run, reason: &Reason<'_, '_>) -> Vec<(&'static str, String)> {
+fn rows_of_failure(run: &Run, reason: &Reason<'_, '_>, detail: Detail) -> Vec<(&'static str, String)> {
     let scenario = reason.scenario;
     let mut rows = Vec::new();
     let mut of_violation = violation::rows(scenario);
-    if let ([guarantee], false) = (&reason.guarantees[..], scenario.is_blocked()) {
+    if let [guarantee] = &reason.guarantees[..]
+        && !scenario.is_blocked()
+    {
         rows.push(("scenario", format!("{}{}", scenario.scenario, repeated(guarantee, scenario))));
         rows.push(("", Place { file: PathBuf::from(nearby(&scenario.place.file)).into(), ..scenario.place.clone() }.to_string()));
         let others = guarantee.scenarios.iter().filter(|other| other.scenario != scenario.scenario && reason.is_of(other));
@@ -153,12 +155,17 @@ fn rows_of_failure(run: &Run, reason: &Reason<'_, '_>) -> Vec<(&'static str, Str
         of_violation.retain(|(name, _)| !matches!(*name, "document" | "step"));
         for guarantee in &reason.guarantees {
             let citation = guarantee.scenarios.iter().filter(|other| reason.is_of(other)).find_map(|other| other.citation());
+            let is_shown = detail != Detail::Abridged || rows.is_empty();
+            let citation = citation.filter(|citation| is_shown || citation.added_by_us);
             rows.extend(citation.map(|citation| ("document", format!("{}: {citation}", guarantee.id))));
         }
     }
     rows.extend(of_violation);
     rows.extend(scenario.evidence.iter().map(|evidence| ("evidence", nearby(evidence))));
     rows.push(("again", again(run, scenario)));
+    if detail == Detail::Abridged {
+        rows.retain(|(name, _)| !matches!(*name, "scenario" | "" | "also" | "evidence"));
+    }
     rows
 }
 

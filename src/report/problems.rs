@@ -204,9 +204,15 @@ fn is_same_cause(one: &Finding, other: &Finding) -> bool {
     if one.is_of_rule() && other.is_of_rule() {
         return one.has_cause_of(other);
     }
-    let has_same_fix = one.fix.as_ref().zip(other.fix.as_ref()).is_some_and(|(own, its)| own.text == its.text);
-    let is_same_edit = has_same_fix && one.place.is_some() && one.id != other.id;
+    if one.id == other.id {
+        return one.subject == other.subject && one.text == other.text;
+    }
+    let is_same_edit = one.place.is_some() && has_same_fix(one, other);
     is_same_edit || one.text == other.text
+}
+
+fn has_same_fix(one: &Finding, other: &Finding) -> bool {
+    one.fix.as_ref().zip(other.fix.as_ref()).is_some_and(|(own, its)| own.text == its.text)
 }
 
 impl<'v> Source<'_, 'v> {
@@ -218,7 +224,7 @@ impl<'v> Source<'_, 'v> {
     }
 
     /// The findings that its details show, each with its system.
-    fn findings(&self) -> Vec<(&str, &Finding)> {
+    pub(super) fn findings(&self) -> Vec<(&str, &Finding)> {
         match self {
             Self::Failure(Reason { scenario, .. }) => scenario.errors().map(|error| (scenario.system.as_str(), error)).collect(),
             Self::Crash(_) => Vec::new(),
@@ -281,10 +287,10 @@ impl<'v> Source<'_, 'v> {
     }
 }
 
-/// What crashed, and the last line of its log without times and addresses.
-fn crash_of(scenario: &ScenarioResult) -> Option<(String, String)> {
+/// What crashed, and its log without times and addresses.
+fn crash_of(scenario: &ScenarioResult) -> Option<(String, Vec<String>)> {
     let cause = scenario.cause.as_ref().filter(|_| matches!(scenario.outcome, Outcome::Passed | Outcome::Failed { .. }))?;
-    Some((cause.text.to_lowercase(), without_names(cause.last_words.last()?)))
+    Some((cause.text.to_lowercase(), cause.last_words.iter().map(|line| without_names(line)).collect()))
 }
 
 /// Steps that meet one crash may name different lines.
@@ -295,14 +301,17 @@ fn is_same_crash(one: &ScenarioResult, other: &ScenarioResult) -> bool {
 /// An error must quote the log too: after a repair, the same container may crash for another reason.
 fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let Some((what, log)) = crash_of(scenario) else { return false };
-    finding.text.to_lowercase().contains(&what) && (finding.severity == Severity::Warning || without_names(&finding.text).contains(&log))
+    let text = without_names(&finding.text);
+    let has_log = log.iter().all(|line| text.contains(line.as_str()));
+    finding.text.to_lowercase().contains(&what) && (finding.severity == Severity::Warning || has_log)
 }
 
 /// Whether the finding only shows again why the scenario failed: by its crash, or as a warning of its guarantee about its line.
 fn is_echo(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let is_its_warning = finding.severity == Severity::Warning && finding.id == scenario.guarantee;
-    let is_at_its_line = finding.place.is_some() && scenario.errors().any(|error| error.place == finding.place);
-    is_its_warning && is_at_its_line || quotes_crash(finding, scenario)
+    let is_same_edit = |error: &Finding| error.place == finding.place && (finding.fix.is_none() || has_same_fix(error, finding));
+    let needs_no_other_edit = is_its_warning && finding.place.is_some() && scenario.errors().any(is_same_edit);
+    needs_no_other_edit || quotes_crash(finding, scenario)
 }
 
 impl<'g, 'v> Problem<'g, 'v> {

@@ -160,7 +160,7 @@ pub(super) struct Verify {
     ///
     /// This includes every problem and remark, the table of each deployment, and what was measured for the guarantees that hold.
     #[arg(short, long, help_heading = headings::REPORTS)]
-    verbose: bool,
+    pub(super) verbose: bool,
 }
 
 fn size(text: &str) -> Result<ByteSize, &'static str> {

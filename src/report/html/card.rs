@@ -95,11 +95,16 @@ impl<'a> Card<'a> {
     }
 
     fn of_problem(problem: Problem<'a, 'a>) -> Self {
-        let card = match &problem.source {
+        let mut card = match &problem.source {
             Source::Finding(fault) => Self::of_fault(fault, &problem.affected),
             Source::Failure(reason) => Self { failure: Some(reason.scenario), ..Self::of_scenario(&problem, reason.scenario) },
             Source::Crash(scenario) => Self::of_scenario(&problem, scenario),
         };
+        for source in &problem.repeats {
+            let texts = source.findings().into_iter().map(|(_, finding)| finding.text.clone());
+            let others: Vec<String> = texts.filter(|text| *text != card.text).collect();
+            card.details.extend(others.into_iter().map(|text| ("also", text)));
+        }
         Self { urgency: problem.urgency, guarantees: problem.affected, indices: problem.findings, ..card }
     }
 

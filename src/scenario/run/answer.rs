@@ -38,8 +38,8 @@ pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Adv
     let (failed_step, _) = step_and_message(&result.outcome);
     for finding in &mut result.findings {
         let mut guarantees = case.subject.system.documents.iter().flat_map(|feature| &feature.guarantees);
-        finding.citation =
-            guarantees.find(|guarantee| guarantee.id == case.guarantee).and_then(|own| own.citation_of(failed_step).map(Box::new));
+        let step = if finding.severity == Severity::Error { failed_step } else { "" };
+        finding.citation = guarantees.find(|guarantee| guarantee.id == case.guarantee).and_then(|own| own.citation_of(step).map(Box::new));
     }
     // A repair that did not help leaves its fault as the cause.
     repaired.retain(|error| !result.causes().any(|cause| cause.has_cause_of(error) && cause.place == error.place));

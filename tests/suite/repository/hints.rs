@@ -90,13 +90,24 @@ fn a_fault_of_many_variants_is_one_finding_on_one_screen() {
 fn a_waiver_for_one_variant_does_not_cover_the_others() {
     let waiver = "accept: [{finding: snapshot-only, path: a, reason: jobs are retried}]\n";
     let repository = Repository::of(&[("a/compose.yaml", &queue()), ("b/compose.yaml", &queue()), ("redis-conformance.yaml", waiver)]);
-    repository.run("check --strict").is(1, &["[1] warning[snapshot-only] service redis in b/", "[2] warning[snapshot-only]"]);
+    repository.run("check --strict").is(
+        1,
+        &[
+            "[1] warning[snapshot-only]: A killed Redis loses the writes since its last snapshot\n    service redis in b/",
+            "[2] warning[snapshot-only]",
+        ],
+    );
 }
 
 #[test]
 fn open_siblings_are_one_finding_which_comes_before_a_loss() {
     let open = ["x", "y"].map(|name| format!("  {name}: {{image: 'redis:7', ports: [6379]}}\n")).concat();
-    let lines = ["[1] warning[exposed-without-password] service x", "service y at compose.yaml:5", "[2] warning[snapshot-only]"];
+    let lines = [
+        "[1] warning[exposed-without-password]",
+        "other machines\n    service x",
+        "service y at compose.yaml:5",
+        "[2] warning[snapshot-only]",
+    ];
     Repository::of(&[("compose.yaml", &(queue() + &open))]).run("check").is(0, &lines);
 }
 
