@@ -158,7 +158,7 @@ fn a_filter_runs_only_its_test() {
 fn the_flags_and_variables_of_libtest_are_taken() {
     let team = Team::new(SYSTEM, REDIS);
     let arguments = ["--no-capture", "local::shop::SHOP-1", "local::k8s::pod-deleted"];
-    expect(team.test(&arguments).env("RUST_TEST_THREADS", "1"), 0, &[": 2 scenarios,", "2 passed; 0 failed"]);
+    expect(team.test(&arguments).env("RUST_TEST_THREADS", "1"), 0, &["lowers --jobs on local", ": 2 scenarios,", "2 passed; 0 failed"]);
     expect(team.test(&arguments).env("RUST_TEST_THREADS", "many"), 2, &["invalid value 'many'"]);
 }
 

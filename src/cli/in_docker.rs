@@ -20,7 +20,7 @@ use crate::{
     },
     targets::{
         docker,
-        docker::{ContainerCommand, Conversation, NodeImage},
+        docker::{ContainerCommand, NodeImage},
         image::is_without_registries,
     },
     verdicts::Exit,
@@ -74,8 +74,8 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
     container_command.writes.extend(files);
     let is_cargo_test = matches!(&arguments.command, Command::Verify(verify) if verify.is_cargo_test());
     let image = if is_cargo_test || !rust_steps().is_empty() { NodeImage::OfTestProgram } else { NodeImage::OfVersion };
-    let with_test: Conversation = |run, agent| Box::pin(forward::converse(run, agent));
-    let code = docker::run_in(image, &container_command, is_fixture.then_some(with_test)).map_err(anyhow::Error::from)?;
+    let conversation = is_fixture.then(forward::conversation).transpose()?;
+    let code = docker::run_in(image, &container_command, conversation).map_err(anyhow::Error::from)?;
     Ok(code.unwrap_or_else(|| Exit::Interrupted.into()))
 }
 

@@ -65,9 +65,14 @@ pub(super) fn interrupt() {
     INTERRUPT.cancel();
 }
 
+/// Cancelled by [`interrupt`].
+pub(super) fn interruption() -> CancellationToken {
+    INTERRUPT.child_token()
+}
+
 /// Cancelled by the first signal that asks for the end, such as that of Ctrl-C.
 pub(super) fn cancelled_by_signals(runtime: &Runtime, events: &UnboundedSender<Event>) -> anyhow::Result<CancellationToken> {
-    let cancel = INTERRUPT.child_token();
+    let cancel = interruption();
     let _entered = runtime.enter();
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
         let mut signals = signal(kind).context("signals cannot be handled")?;

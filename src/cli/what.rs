@@ -95,7 +95,7 @@ fn given<T: for<'a> From<&'a str>>(text: &str) -> Result<T, Infallible> {
     Ok(T::from(if text == "-" { STANDARD_INPUT } else { text }))
 }
 
-fn jobs(place: &Place) -> u16 {
+pub(super) fn jobs(place: &Place) -> u16 {
     let cores = available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX));
     match place.target.as_str() {
         // They wait more than they work, and share one disk: the more there are, the likelier a Sentinel waits two seconds for it, and then

@@ -16,12 +16,17 @@ use testcontainers::{
 struct Baskets(redis::Client);
 
 impl Baskets {
+    async fn connect(&self) -> redis::RedisResult<redis::aio::MultiplexedConnection> {
+        let config = redis::AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+        self.0.get_multiplexed_async_connection_with_config(&config).await
+    }
+
     async fn add(&self, customer: &str, item: &str) -> redis::RedisResult<usize> {
-        self.0.get_multiplexed_async_connection().await?.rpush(customer, item).await
+        self.connect().await?.rpush(customer, item).await
     }
 
     async fn of(&self, customer: &str) -> redis::RedisResult<Vec<String>> {
-        self.0.get_multiplexed_async_connection().await?.lrange(customer, 0, -1).await
+        self.connect().await?.lrange(customer, 0, -1).await
     }
 }
 

@@ -14,10 +14,10 @@ metadata: { name: redis, namespace: shop }
 spec: { selector: { app: redis }, ports: [{ port: 6379 }] }
 ---
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata: { name: redis, namespace: shop }
 spec:
-  strategy: { type: Recreate }
+  serviceName: redis
   selector: { matchLabels: { app: redis } }
   template:
     metadata: { labels: { app: redis } }

@@ -8,7 +8,7 @@ use std::env;
 #[derive(Debug, Parser)]
 #[command(mut_arg("quiet", |flag| flag.conflicts_with(Resettable::Reset)))]
 #[command(mut_arg("nocapture", |flag| flag.visible_alias("no-capture").help("Show what each scenario waits for")))]
-#[command(mut_arg("test_threads", |flag| flag.env("RUST_TEST_THREADS").help("Maximum number of Redis and Sentinel pods at once")))]
+#[command(mut_arg("test_threads", |flag| flag.help("Maximum number of Redis and Sentinel pods at once")))]
 #[command(args_override_self = true)]
 pub(super) struct Flags {
     #[command(flatten)]
@@ -16,6 +16,10 @@ pub(super) struct Flags {
 
     /// Also run the tests that match one of these filters.
     filters: Vec<String>,
+
+    /// It is meant for other tests too, so it only lowers the number of pods.
+    #[arg(long, env = "RUST_TEST_THREADS", value_name = "RUST_TEST_THREADS", hide = true)]
+    pub(super) most_threads: Option<usize>,
 
     /// These have no effect: one run serves all tests, in its own order.
     #[arg(long = "shuffle", hide = true)]

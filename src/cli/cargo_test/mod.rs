@@ -101,7 +101,7 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
         let mut run =
             TargetRun { target: name.to_owned(), arguments, skipped: Vec::new(), trust: what.trust.clone(), waiting: BTreeMap::new() };
         run.arguments.extend((!has_flag("--target")).then(|| format!("--target={name}")));
-        let jobs = options.test_threads.or_else(|| place.is_local().then(local_jobs)).filter(|_| !has_flag("--jobs"));
+        let jobs = if has_flag("--jobs") { None } else { options.test_threads.or_else(|| default_jobs(flags, &place)) };
         run.arguments.extend(jobs.map(|jobs| format!("--jobs={}", jobs.clamp(1, 64))));
         for test in plan::tests(&cases, &place) {
             let (sender, receiver) = mpsc::channel();
@@ -127,6 +127,15 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
         conclusion.num_failed += u64::from(summary.failure.is_some());
     }
     Ok(conclusion.exit_code())
+}
+
+fn default_jobs(flags: &Flags, place: &target::Place) -> Option<usize> {
+    let usual = if place.is_local() { local_jobs() } else { usize::from(super::what::jobs(place)) };
+    let Some(most) = flags.most_threads.filter(|most| *most < usual && !flags.common.list) else {
+        return place.is_local().then_some(usual);
+    };
+    print_error(&format!("note: RUST_TEST_THREADS lowers --jobs on {} from {usual} to {most}", place.target));
+    Some(most)
 }
 
 /// Fewer pods than for `verify`: a test program is not optimised, and Sentinels must not wait for a processor.

@@ -120,7 +120,8 @@ impl Deployment {
     /// for a reply, which a failover or a busy machine exceeds.
     ///
     /// # Errors
-    /// As [`Self::redis`], or the master does not accept the connection.
+    /// As [`Self::redis`], or the master does not accept the connection. That is no violation by itself:
+    /// `Then Redis recovers within 30 seconds` judges an outage.
     pub async fn connection(&self) -> Result<MultiplexedConnection, Error> {
         let config = AsyncConnectionConfig::new().set_connection_timeout(Some(TIMEOUT)).set_response_timeout(Some(TIMEOUT));
         let connected = self.redis().await?.get_multiplexed_async_connection_with_config(&config).await;

@@ -4,10 +4,12 @@
 
 use super::serve::read_input;
 use crate::{
+    cli::progress::interruption,
     scenario::protocol::{Hidden, Message, Reply},
     survival::traffic::{Client, Endpoint},
-    targets::Attached,
+    targets::{Attached, docker::Conversation},
 };
+use futures::FutureExt as _;
 use std::{
     collections::HashMap,
     io::{self, Write as _},
@@ -21,9 +23,14 @@ use tokio::{
 };
 
 /// Passes the test's calls to the run and its replies back, until the run ends.
-pub(in crate::cli) async fn converse(run: Attached, agent: Attached) -> anyhow::Result<()> {
-    let ports = Ports { agent: Client::over(agent).await?, here: HashMap::new(), listeners: JoinSet::new() };
+pub(in crate::cli) fn conversation() -> anyhow::Result<Conversation> {
     let calls = read_input()?;
+    let converse = Box::new(move |run: Attached, agent: Attached| converse(calls, run, agent).boxed_local());
+    Ok(Conversation { abandoned: interruption(), converse })
+}
+
+async fn converse(calls: UnboundedReceiver<String>, run: Attached, agent: Attached) -> anyhow::Result<()> {
+    let ports = Ports { agent: Client::over(agent).await?, here: HashMap::new(), listeners: JoinSet::new() };
     tokio::spawn(async move {
         if let Err(error) = pass_calls(calls, run.stdin).await {
             tracing::debug!(%error, "the run has ended, and its output says why");

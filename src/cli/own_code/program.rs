@@ -66,7 +66,7 @@ impl<'a> OutputFolder<'a> {
 
     fn build_command(&self) -> Command {
         let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.args(["build", "--example", PROGRAM, "--profile"]).arg(self.profile).arg("--target-dir").arg(self.target_dir);
+        cargo.args(["build", "--offline", "--example", PROGRAM, "--profile"]).arg(self.profile).arg("--target-dir").arg(self.target_dir);
         if self.has_triple {
             cargo.args(["--target", build::TRIPLE]);
         }
@@ -99,6 +99,6 @@ mod tests {
         let test = PathBuf::from(test.replace("TRIPLE", build::TRIPLE));
         let command = OutputFolder::of(&test).unwrap().build_command();
         let words: Vec<_> = command.get_args().map(OsStr::to_string_lossy).filter(|word| !word.starts_with("--features")).collect();
-        assert_eq!(words[3..].join(" "), expected.replace("TRIPLE", build::TRIPLE));
+        assert_eq!(words[4..].join(" "), expected.replace("TRIPLE", build::TRIPLE));
     }
 }

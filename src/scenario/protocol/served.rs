@@ -162,7 +162,7 @@ fn installation() -> String {
     let main = "fn main() -> std::process::ExitCode { redis_conformance::cli::main() }";
     format!(
         "this library needs redis-conformance {VERSION}. `cargo test` builds it if your crate has {EXAMPLE} with this line:\n  {main}\n\
-         To install it instead, run: {command}"
+         For a doctest or a copied test, name that program in REDIS_CONFORMANCE. To install it instead, run: {command}"
     )
 }
 

@@ -28,7 +28,10 @@ use testcontainers::{
     runners::AsyncRunner as _,
 };
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio_util::io::{ReaderStream, StreamReader};
+use tokio_util::{
+    io::{ReaderStream, StreamReader},
+    sync::CancellationToken,
+};
 
 /// The first process reads from a pipe, and ends when nobody holds the other end any more. The first process to start makes the pipe.
 const FIRST: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat /leash";
@@ -42,8 +45,15 @@ const COMMAND: &str = r#"echo $$
 if [ -e /redis-conformance-images ]; then redis-conformance images load /redis-conformance-images >/dev/null; fi
 exec "$@""#;
 
-/// Talks to a command until its output ends. It also gets a traffic agent in the container, which reaches the command's ports.
-pub(crate) type Conversation = fn(command: Attached, agent: Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>;
+/// A caller that takes over the standard input and output of a command.
+pub(crate) struct Conversation {
+    /// Cancelled when the caller has gone.
+    pub(crate) abandoned: CancellationToken,
+    pub(crate) converse: Converse,
+}
+
+/// Talks to a command until its output ends. The second argument is a traffic agent in the container, which reaches the command's ports.
+type Converse = Box<dyn FnOnce(Attached, Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>>;
 
 /// A running container of ours.
 pub(super) struct Container {
@@ -167,7 +177,7 @@ impl Container {
 
     /// Returns at the end of the command's output.
     async fn follow(&self, command: Attached, conversation: Option<Conversation>) -> Result<(), DockerError> {
-        if let Some(converse) = conversation {
+        if let Some(Conversation { converse, .. }) = conversation {
             let words = ["redis-conformance", "__agent"].map(String::from).to_vec();
             let agent = streams(attach(&self.docker, self.container.id(), words, Vec::new()).await?.1)?;
             return converse(command, agent).await.map_err(|error| DockerError::Here(io::Error::other(format!("{error:#}"))));

@@ -63,19 +63,22 @@ pub(crate) fn run_in(
 ) -> Result<Option<ExitCode>, DockerError> {
     runtime()?.block_on(async {
         let mut signals = Signals::listen()?;
+        let abandoned = conversation.as_ref().map(|conversation| conversation.abandoned.clone()).unwrap_or_default();
         let prepared = async {
             let docker = connect().await?;
-            let lock = image.provide(&docker).await?;
+            // The image may take minutes. Later, the end of its input ends the command.
+            let Some(lock) = abandoned.run_until_cancelled(image.provide(&docker)).await.transpose()? else { return Ok(None) };
             let container = Container::start(docker, &image.name()).await?;
             drop(lock);
             let images = container.images(&container_command.images).await?;
             container.bring(files::pack(&container_command.reads, &container_command.input, images)?).await?;
-            Ok::<_, DockerError>(container)
+            Ok::<_, DockerError>(Some(container))
         };
         let container = tokio::select! {
             container = prepared => container?,
-            _ = signals.next() => return Ok(None),
+            _ = signals.next() => None,
         };
+        let Some(container) = container else { return Ok(None) };
         let ended = container.command(&container_command.arguments, &container_command.variables, conversation, &mut signals).await;
         let mut fetched = Ok(());
         if ended.is_ok() {

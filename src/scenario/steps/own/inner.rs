@@ -113,6 +113,16 @@ async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) ->
     world.grounds.unmet.get(unmet).map_or(Ok(()), |premise| Err(Failure::skipped(premise.reason())))
 }
 
+/// Fails if the checks hold only in part. Cucumber could only show that as passed.
+pub(super) fn require_complete(world: &World) -> Step {
+    for qualifier in assumed::hold_pass(&world.stage)? {
+        if let Qualifier::NotAsked { reason, .. } = qualifier {
+            return Err(Failure::skipped(format!("holds in part: {reason}")));
+        }
+    }
+    Ok(())
+}
+
 /// What a report would print beside the tick, without the lines that an earlier call gave.
 pub(super) fn new_notes(world: &mut World) -> Vec<String> {
     // Without a tick, the step itself has failed.

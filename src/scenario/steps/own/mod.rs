@@ -109,7 +109,11 @@ async fn reply_to(world: &mut World, ask: Ask) -> Step<Reply> {
         }
         Ask::StepBefore { step, later } => {
             let steps = inner::restore_steps(world, step, later)?;
-            reply_to_steps(world, &steps[..1], &steps[1..]).await?
+            let reply = reply_to_steps(world, &steps[..1], &steps[1..]).await?;
+            if steps[0].ty == Keyword::Then {
+                inner::require_complete(world)?;
+            }
+            reply
         }
         Ask::Earlier => {
             let unmet = world.grounds.unmet.first().map(|premise| Failure::skipped(premise.reason()));
