@@ -13,9 +13,10 @@ for attempt in $(seq @SECONDS@); do
   current= latest=-1 successors= failover=
   for sentinel in @HOSTS@; do
     monitored=$(ask_sentinel master @NAME@)
-    case $monitored in *o_down,*|*failover_in_progress*) failover=yes ;; esac
     epoch=$(echo "$monitored" | sed -n '/^config-epoch$/{n;p;}')
     [ -n "$epoch" ] || continue
+    silent_ms=$(echo "$monitored" | sed -n '/^last-ok-ping-reply$/{n;p;}')
+    [ $silent_ms -lt @MARGIN@ ] || failover=near
     # The replicas that are up and have been in sync.
     successors=$successors$(ask_sentinel replicas @NAME@ | sed -n '/^flags$/{n;h;}; /^master-link-down-time$/{n;G;/^-/d;/down/d;/disconnected/d;p;}')
     named=$(ask_sentinel get-master-addr-by-name @NAME@ | sed -n 1p)
@@ -70,6 +71,8 @@ fn ask(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<String> {
     // Sentinels repeat a failed election after twice the failover timeout.
     let longest_ms = monitor.failover_timeout.saturating_mul(2).saturating_add(monitor.down_after).saturating_add(TILT_MS);
     let text = ASK.replace("@PORT@", &server.port.to_string()).replace("@SECONDS@", &(longest_ms / 1000).to_string());
+    // A master that resumes needs the other half to load its data and answer.
+    let text = text.replace("@MARGIN@", &(monitor.down_after / 2).to_string());
     Some(text.replace("@HOSTS@", &hosts).replace("@NAME@", &monitor.name))
 }
 
@@ -79,14 +82,13 @@ fn choose_role(facts: &Facts<'_>) -> Vec<String> {
     let keeps_data = facts.is_persistent() && facts.persistence().is_some_and(|(append_only, _)| append_only);
     // A promoted replica that restarts without its data must not stay master: it would wipe the others.
     let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
-    // A master with its data resumes at once, unless the Sentinels are replacing it or would not see it return.
+    // A master with its data resumes at once, unless the Sentinels may be about to replace it, or would not see it return.
     let resume = if keeps_data && is_reachable_before_ready(facts) { "; [ -n \"$failover\" ] || break" } else { "" };
     let follow = format!("role=\"--replicaof $current {port}\"");
     let answers = format!("timeout 1 redis-cli -h $current -p {port} ping >/dev/null 2>&1");
     let mut lines = vec![
-        "  case $current in".to_owned(),
-        "    '') break ;;".to_owned(),
-        format!("    $(hostname -i)|$HOSTNAME.*) role='{own_role}'{resume} ;;"),
+        "  [ -n \"$current\" ] || break".to_owned(),
+        format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}'{resume} ;;"),
     ];
     match separate_master(facts) {
         // Sentinels answer with an address, which is lost when the master's pod is replaced.

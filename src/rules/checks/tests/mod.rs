@@ -200,7 +200,7 @@ fn a_repaired_replica_leaves_the_name_of_its_master_only_for_another_that_answer
     let script = after.objects[0].str_at("/spec/template/spec/containers/0/command/2").expect("a script");
     let pod = format!(
         "hostname() {{ echo 10.0.0.2; }}; getent() {{ echo 10.0.0.11 $2; }}\n\
-        timeout() {{ case $* in *'sentinel master'*) echo config-epoch; echo 1 ;; *get-master*) echo {named} ;; *10.0.0.9*) false ;; esac; }}\n"
+        timeout() {{ case $* in *'sentinel master'*) echo last-ok-ping-reply; echo 0; echo config-epoch; echo 1 ;; *get-master*) echo {named} ;; *10.0.0.9*) false ;; esac; }}\n"
     );
     let output = std::process::Command::new("sh").args(["-c", &(pod + &script.replace("exec docker-entrypoint.sh", "echo"))]).output();
     assert_eq!(String::from_utf8_lossy(&output.expect("a shell").stdout), format!("{role}\n"), "{script}");
@@ -224,9 +224,9 @@ fn the_start_script_follows(#[case] named: &str, #[case] flags: &str, #[case] li
     let pod = format!(
         "HOSTNAME=redis-1 elected={named}; hostname() {{ echo 10.0.0.2; }}; sleep() {{ elected=redis-2.redis; }}
         timeout() {{ case $* in
-          *redis-0*'sentinel master'*) echo config-epoch; echo 0 ;;
+          *redis-0*'sentinel master'*) echo last-ok-ping-reply; echo 0; echo config-epoch; echo 0 ;;
           *redis-0*get-master*) echo redis-0.redis ;;
-          *'sentinel master'*) echo config-epoch; echo 1 ;;
+          *'sentinel master'*) echo last-ok-ping-reply; echo 0; echo config-epoch; echo 1 ;;
           *get-master*) echo $elected ;;
           *replicas*) echo flags; echo {flags}; echo master-link-down-time; echo {link_down_ms} ;;
           *gone*) false ;;
