@@ -9,22 +9,24 @@ use crate::{
 /// The epoch is read before the address, and so are the replicas: a failover that ends between two questions then costs one more round.
 const ASK: &str = r#"# Follow the master of the latest failover. A Sentinel that has just started may name an earlier one.
 ask_sentinel() { timeout 1 redis-cli -h $sentinel -p @PORT@ sentinel "$@" 2>/dev/null || true; }
+current= latest=0 successors= failover=
 for attempt in $(seq @SECONDS@); do
-  current= latest=-1 successors= failover=
+  replicas=
   for sentinel in @HOSTS@; do
     monitored=$(ask_sentinel master @NAME@)
     epoch=$(echo "$monitored" | sed -n '/^config-epoch$/{n;p;}')
-    [ -n "$epoch" ] || continue
+    [ -n "$epoch" ] && [ $epoch -ge $latest ] || continue
     silent_ms=$(echo "$monitored" | sed -n '/^last-ok-ping-reply$/{n;p;}')
     [ $silent_ms -lt @MARGIN@ ] || failover=near
-    # The replicas that are up and have been in sync.
-    successors=$successors$(ask_sentinel replicas @NAME@ | sed -n '/^flags$/{n;h;}; /^master-link-down-time$/{n;G;/^-/d;/down/d;/disconnected/d;p;}')
+    replicas=$replicas$(ask_sentinel replicas @NAME@)
     named=$(ask_sentinel get-master-addr-by-name @NAME@ | sed -n 1p)
-    if [ -n "$named" ] && [ $epoch -gt $latest ]; then current=$named latest=$epoch; fi
+    [ -z "$named" ] || current=$named latest=$epoch
   done"#;
 
-const WAIT: &str = r#"  # That master is down. A replica may have newer data, so let the Sentinels promote it.
-  [ -n "$successors" ] || break
+/// A round without answers changes nothing. The time is the Sentinels', so it goes on if a probe restarts the container.
+const WAIT: &str = r#"  # That master is down. Let the Sentinels promote a replica that is up and has been in sync: it may have newer data.
+  [ -z "$replicas" ] || successors=$(echo "$replicas" | sed -n '/^flags$/{n;h;}; /^master-link-down-time$/{n;H;}; /^slave-priority$/{n;/^0$/d;g;/-/d;/down/d;/disconnected/d;p;}')
+  [ -n "$successors" ] && [ $silent_ms -lt @SECONDS@000 ] || break
   echo "Waiting for the Sentinels to replace $current"
   sleep 1
 done"#;
@@ -57,29 +59,40 @@ fn script(facts: &Facts<'_>) -> Option<Vec<String>> {
     if !facts.redis.replicates {
         lines.push(format!("case $HOSTNAME in *-0) ;; *) role='--replicaof {} {}' ;; esac", facts.pod_name(server, 0)?, server.port));
     }
-    lines.extend(ask(facts, facts.sentinels().first()?)?.lines().map(str::to_owned));
+    // The first process of a container ignores a signal that it does not handle.
+    let is_replaced = facts.script_lines(server).iter().all(|(line, _)| line.contains("exec "));
+    if is_replaced && !facts.may_run(server, |command| command.program() == "trap") {
+        lines.push("trap exit TERM".to_owned());
+    }
+    let sentinel = *facts.sentinels().first()?;
+    lines.extend(filled_in(ASK, facts, sentinel)?.lines().map(str::to_owned));
     lines.extend(choose_role(facts));
-    lines.extend(WAIT.lines().map(str::to_owned));
+    lines.extend(filled_in(WAIT, facts, sentinel)?.lines().map(str::to_owned));
     Some(lines)
 }
 
-fn ask(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<String> {
+fn filled_in(template: &str, facts: &Facts<'_>, sentinel: &Sentinel) -> Option<String> {
     let server = &sentinel.server;
     let monitor = sentinel.monitors.first()?;
     let pods: Option<Vec<String>> = (0..server.replicas?).map(|ordinal| facts.pod_name(server, ordinal)).collect();
     let hosts = pods.map(|pods| pods.join(" ")).or_else(|| Some(server.services.first()?.key.name.clone()))?;
-    // Sentinels repeat a failed election after twice the failover timeout.
-    let longest_ms = monitor.failover_timeout.saturating_mul(2).saturating_add(monitor.down_after).saturating_add(TILT_MS);
-    let text = ASK.replace("@PORT@", &server.port.to_string()).replace("@SECONDS@", &(longest_ms / 1000).to_string());
+    // Sentinels repeat a failed election after twice the failover timeout. Only a Redis without its data waits for that.
+    let retry_ms = if keeps_data(facts) { 0 } else { monitor.failover_timeout.saturating_mul(2) };
+    let longest_ms = retry_ms.saturating_add(monitor.down_after).saturating_add(TILT_MS);
+    let text = template.replace("@PORT@", &server.port.to_string()).replace("@SECONDS@", &(longest_ms / 1000).to_string());
     // A master that resumes needs the other half to load its data and answer.
     let text = text.replace("@MARGIN@", &(monitor.down_after / 2).to_string());
     Some(text.replace("@HOSTS@", &hosts).replace("@NAME@", &monitor.name))
 }
 
+fn keeps_data(facts: &Facts<'_>) -> bool {
+    facts.is_persistent() && facts.persistence().is_some_and(|(append_only, _)| append_only)
+}
+
 /// Sets the role for the master in `$current`, and leaves the loop if Redis can start in it.
 fn choose_role(facts: &Facts<'_>) -> Vec<String> {
     let port = facts.redis.server.port;
-    let keeps_data = facts.is_persistent() && facts.persistence().is_some_and(|(append_only, _)| append_only);
+    let keeps_data = keeps_data(facts);
     // A promoted replica that restarts without its data must not stay master: it would wipe the others.
     let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
     // A master with its data resumes at once, unless the Sentinels may be about to replace it, or would not see it return.

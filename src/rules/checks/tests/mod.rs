@@ -206,34 +206,44 @@ fn a_repaired_replica_leaves_the_name_of_its_master_only_for_another_that_answer
     assert_eq!(String::from_utf8_lossy(&output.expect("a shell").stdout), format!("{role}\n"), "{script}");
 }
 
-/// The script runs in `redis-1`, which keeps no data. The Sentinel of `redis-0` knows no failover. Any wait ends with `redis-2` as master.
+/// The script runs in `redis-1`, which the Sentinels name; that of `redis-0` knows no failover. `state` changes what they answer.
+/// A wait has one round without answers, and ends with `redis-2` as master.
 #[rstest::rstest]
-#[case::the_latest_failover("redis-2.redis", "slave", 0, "--replicaof redis-2.redis 6379")]
-#[case::its_successor("redis-1.redis", "slave", 1000, "--replicaof redis-2.redis 6379")]
-#[case::the_successor_of_a_dead_master("gone", "slave", 1000, "--replicaof redis-2.redis 6379")]
-#[case::no_replica_is_up("gone", "s_down,slave", 1000, "--replicaof gone 6379")]
-#[case::no_replica_was_in_sync("gone", "slave", -1000, "--replicaof gone 6379")]
-fn the_start_script_follows(#[case] named: &str, #[case] flags: &str, #[case] link_down_ms: i32, #[case] role: &str) {
-    let example = "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {serviceName: redis}\n\
-        container: {args: [--replicaof, redis-0.redis, '6379', --appendonly, 'no']}";
-    let yaml = set(example).to_yaml().expect("YAML");
+#[case::the_latest_failover("no", "elected=redis-2.redis", "redis-2.redis 6379")]
+#[case::its_successor("no", "", "redis-2.redis 6379")]
+#[case::the_successor_of_a_dead_master("no", "elected=gone", "redis-2.redis 6379")]
+#[case::no_replica_is_up("no", "elected=gone flags=s_down,slave", "gone 6379")]
+#[case::no_replica_was_in_sync("no", "elected=gone link=-1000", "gone 6379")]
+#[case::back_early_with_its_data("yes", "", "no one")]
+#[case::back_late_with_its_data("yes", "silent=20000", "redis-2.redis 6379")]
+#[case::no_replica_may_be_promoted("yes", "silent=20000 priority=0", "no one")]
+#[case::the_failover_is_overdue("yes", "silent=90000", "no one")]
+fn the_start_script_follows(#[case] append_only: &str, #[case] state: &str, #[case] master: &str) {
+    let container = format!("{{args: [--replicaof, redis-0.redis, '6379', --appendonly, '{append_only}']}}");
+    let example = format!("sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {{serviceName: redis}}\ncontainer: {container}");
+    let yaml = set(&example).to_yaml().expect("YAML");
     let before = ManifestSet::parse(&yaml, "example.yaml").expect("a set");
     let finding = findings(&before).into_iter().find(|finding| finding.id == "second-master").expect("a warning");
     let after = ManifestSet::parse(&repaired(&yaml, &before, &finding), "example.yaml").expect("a set");
     let script = after.objects[0].str_at("/spec/template/spec/containers/0/command/2").expect("a script");
     let pod = format!(
-        "HOSTNAME=redis-1 elected={named}; hostname() {{ echo 10.0.0.2; }}; sleep() {{ elected=redis-2.redis; }}
-        timeout() {{ case $* in
+        "HOSTNAME=redis-1 elected=redis-1.redis flags=slave link=1000 priority=100 silent=0 {state}
+        hostname() {{ echo 10.0.0.2; }}; sleep() {{ elected=redis-2.redis; }}
+        timeout() {{ [ $attempt != 2 ] && case $* in
           *redis-0*'sentinel master'*) echo last-ok-ping-reply; echo 0; echo config-epoch; echo 0 ;;
           *redis-0*get-master*) echo redis-0.redis ;;
-          *'sentinel master'*) echo last-ok-ping-reply; echo 0; echo config-epoch; echo 1 ;;
+          *'sentinel master'*) echo last-ok-ping-reply; echo $silent; echo config-epoch; echo 1 ;;
           *get-master*) echo $elected ;;
-          *replicas*) echo flags; echo {flags}; echo master-link-down-time; echo {link_down_ms} ;;
+          *replicas*) printf '%s\\n' name a flags $flags master-link-down-time $link slave-priority $priority slave-repl-offset 1 ;;
           *gone*) false ;;
         esac; }}\n"
     );
     let output = std::process::Command::new("sh").args(["-euc", &(pod + &script.replace("exec docker-entrypoint.sh", "echo"))]).output();
-    assert_eq!(String::from_utf8_lossy(&output.expect("a shell").stdout).lines().last(), Some(role), "{script}");
+    assert_eq!(
+        String::from_utf8_lossy(&output.expect("a shell").stdout).lines().last(),
+        Some(format!("--replicaof {master}").as_str()),
+        "{script}"
+    );
 }
 
 #[rstest::rstest]
