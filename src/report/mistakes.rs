@@ -45,8 +45,9 @@ fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> Strin
         Proof::TurnsRed => (GOOD, None),
         Proof::NeverRed | Proof::NotTried if scope == Scope::Mistakes => (NOT_COUNTED, Some("no selected mistake turns it red")),
         Proof::NeverRed if scope == Scope::Selected => (BAD, Some("no selected mistake turns it red")),
+        Proof::NeverRed if guarantee.misses_lost_data => (BAD, Some("nothing turns its check of the writes red")),
         Proof::NeverRed => (BAD, Some("nothing turns it red")),
-        Proof::NotTried => (NOT_TESTED, Some("not tried: no mistake changes what it checks")),
+        Proof::NotTried => (NOT_TESTED, Some("not tried: no mistake is known to change what it checks")),
         Proof::NotTested => (NOT_TESTED, Some("not tested under any mistake")),
         Proof::Broken => (NO_VERDICT, None),
     };

@@ -40,7 +40,7 @@ pub(crate) struct Attempt {
 pub(crate) enum Proof {
     TurnsRed,
     NeverRed,
-    /// No mistake changes what it checks.
+    /// No mistake is known to change what it checks.
     NotTried,
     NotTested,
     Broken,
@@ -57,12 +57,15 @@ pub(crate) struct Challenged {
     /// A mistake has changed what it checks, or it checks nothing. Only then is it a fault that it holds under all.
     #[serde(skip)]
     pub(crate) is_touched: bool,
+    /// It reads back the writes, and no general mistake makes that fail. Its checks of settings and fields do not make up for it.
+    #[serde(skip)]
+    pub(crate) misses_lost_data: bool,
 }
 
 impl Challenged {
     pub(crate) fn proof(&self) -> Proof {
         let any = |wanted: fn(&Reaction) -> bool| self.mistakes.iter().any(|attempt| wanted(&attempt.reaction));
-        if any(|reaction| matches!(reaction, Reaction::Violated { .. })) {
+        if !self.misses_lost_data && any(|reaction| matches!(reaction, Reaction::Violated { .. })) {
             Proof::TurnsRed
         } else if any(|reaction| matches!(reaction, Reaction::Broken { .. })) {
             Proof::Broken
@@ -248,6 +251,7 @@ mod tests {
             promise: String::new(),
             mistakes: vec![Attempt { mutant: "a", reaction }],
             is_touched: true,
+            misses_lost_data: false,
         });
         let results =
             fates.into_iter().zip(["a", "b"]).map(|(fate, mutant)| MistakeResult { system: "shop".into(), mutant, change: "", fate });

@@ -109,7 +109,10 @@ impl Experiment for Challenge {
                 fate => fate,
             };
             for guarantee in &mut guarantees {
-                guarantee.is_touched |= run.mistakes.scope == Scope::Selected || self.touches(candidate.mistake, &fate, guarantee);
+                let is_touched = self.touches(candidate.mistake, &fate, guarantee);
+                let misses_lost_data = is_touched && self.has_unproven_data_check(guarantee);
+                guarantee.is_touched |= is_touched || run.mistakes.scope == Scope::Selected;
+                guarantee.misses_lost_data |= misses_lost_data;
             }
             run.mistakes.results.push(MistakeResult { system: system.clone(), mutant: mutant.name, change: mutant.what, fate });
         }
@@ -117,7 +120,7 @@ impl Experiment for Challenge {
             let mutant = targeted.mutant;
             let refusal = self.refuses(targeted).then(|| MistakeFate::Undecided { reason: MAY_EXPOSE.into() });
             // The check refuses the new value, so a scenario that passes has not seen it.
-            let fate = fate(mutant.name, refusal, &guarantees, Some("the scenario does not see the new value"));
+            let fate = fate(mutant.name, refusal, &guarantees, Some("the new value is overridden, or the step does not depend on it"));
             run.mistakes.results.push(MistakeResult { system: system.clone(), mutant: mutant.name, change: mutant.what, fate });
         }
         run.mistakes.guarantees.extend(guarantees);
@@ -172,6 +175,12 @@ impl Challenge {
             MistakeFate::Killed { .. } => cases.any(targeted::checks_data),
             _ => false,
         }
+    }
+
+    fn has_unproven_data_check(&self, guarantee: &Challenged) -> bool {
+        let mut violated = guarantee.mistakes.iter().filter(|attempt| matches!(attempt.reaction, Reaction::Violated { .. }));
+        violated.all(|attempt| Targeted::may_be_called(attempt.mutant))
+            && self.cases_of(&guarantee.feature, &guarantee.id).into_iter().any(targeted::checks_data)
     }
 
     /// `unchanged` has the starts without a mistake, by their Redis and settings. Mistakes share them.
@@ -259,6 +268,7 @@ impl Challenge {
                     promise: case.promise.clone(),
                     mistakes: self.attempts(case, &pairs, seen),
                     is_touched: self.cases_of(&case.feature, &case.guarantee).into_iter().all(targeted::checks_nothing),
+                    misses_lost_data: false,
                 });
             }
         }

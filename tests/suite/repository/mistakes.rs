@@ -122,6 +122,23 @@ fn a_checked_setting_or_field_is_changed_and_an_untouched_guarantee_is_not_tried
 }
 
 #[test]
+fn a_checked_field_does_not_hide_a_check_of_the_writes_that_cannot_fail() {
+    let feature = r#"Feature: Baskets
+  @OWN-1
+  Rule: Baskets survive
+    Scenario: nothing restarts
+      Given Redis runs
+      And clients have written keys
+      When "PING" is sent to the master
+      Then no acknowledged writes are lost
+      And the field "/securityContext/privileged" of the Redis container is absent
+"#;
+    let shop = shop();
+    shop.write(&[("features/baskets.feature", feature)]);
+    shop.run("mutate shop --guarantee OWN-1").is(5, &["nothing turns its check of the writes red"]);
+}
+
+#[test]
 fn a_published_port_of_compose_is_noticed_and_ignored_options_are_not_counted() {
     let compose = "services:\n  redis:\n    image: redis:7-alpine\n    entrypoint: [sh, -c, '[ -e /never ] && exec redis-server; exec $$(echo redis_server | tr _ -) --maxmemory 50mb']\n";
     let feature = "Feature: Ports\n@SHOP-6\nRule: It is closed\nScenario: ports\nGiven the manifests\nThen no object exposes Redis outside the cluster\n";
