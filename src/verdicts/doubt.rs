@@ -1,7 +1,5 @@
 //! Why an event that kept its writes does not prove that they survive. Such a result meets no requirement about data.
 
-use super::survival::{Fate, Survival};
-use crate::manifest::applications::{Origin, Use};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -29,19 +27,5 @@ impl fmt::Display for Doubt {
             Self::Race => "a race can lose writes in another run",
             Self::UnreadAttempt => "the writes of the first attempt could not be read back",
         })
-    }
-}
-
-impl Survival {
-    /// Why it does not prove that writes survive, although they did.
-    pub(crate) fn doubt(&self) -> Option<Doubt> {
-        self.details.doubt.filter(|_| self.fate <= Fate::Waits && !self.loses())
-    }
-
-    /// Whether the config file states a use that needs its data at this event.
-    pub(super) fn must_keep_data(&self) -> bool {
-        let stated = self.details.purpose.as_ref().filter(|purpose| purpose.origin == Origin::Stated);
-        let applies = !self.details.for_development && !self.event.changes_manifests();
-        applies && stated.is_some_and(|purpose| purpose.kind != Use::Cache)
     }
 }

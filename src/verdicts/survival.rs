@@ -9,7 +9,11 @@ use super::{
 pub(crate) use crate::survival::Event;
 pub use crate::survival::{Capacity, Failover, Fate, InFlight, Probe, Rollback, WhenFull};
 use crate::{
-    manifest::{Place, applications::Purpose, compose::Names},
+    manifest::{
+        Place,
+        applications::{Origin, Purpose, Use},
+        compose::Names,
+    },
     survival::{check::listening::Listens, observation::Attempt},
 };
 use serde::{Deserialize, Serialize};
@@ -168,6 +172,18 @@ impl Survival {
     /// Whether it fails `--require`: earlier writes are gone, or more later ones than the settings allow.
     pub(crate) fn loses(&self) -> bool {
         self.fate >= Fate::Loses || self.lost_in_flight().is_some_and(|writes| writes.allowed_by.is_none())
+    }
+
+    /// Why it does not prove that writes survive, although they did.
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        self.details.doubt.filter(|_| self.fate <= Fate::Waits && !self.loses())
+    }
+
+    /// Whether the config file states a use that needs its data at this event.
+    pub(super) fn must_keep_data(&self) -> bool {
+        let stated = self.details.purpose.as_ref().filter(|purpose| purpose.origin == Origin::Stated);
+        let applies = !self.details.for_development && !self.event.changes_manifests();
+        applies && stated.is_some_and(|purpose| purpose.kind != Use::Cache)
     }
 
     /// Whether the deployment did not start or did not recover.
