@@ -36,7 +36,7 @@ pub(crate) fn applets_for<'v>(scripts: impl Iterator<Item = &'v Value>) -> &'sta
 }
 
 /// The tools that the busybox of this machine plays; none where there is no busybox.
-fn applets() -> &'static BTreeMap<String, PathBuf> {
+pub(crate) fn applets() -> &'static BTreeMap<String, PathBuf> {
     static APPLETS: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
     APPLETS.get_or_init(|| {
         let Ok(busybox) = which::which("busybox") else { return BTreeMap::new() };

@@ -189,12 +189,13 @@ fn gate_does_not_pass_a_change_that_the_run_ignores() {
 
 #[rstest]
 #[case::a_monitor_that_selects_nothing("HA-16 --tags 'not @shared'", "assuming a client that the monitor selects")]
-#[ignore = "slow: runs Sentinels"]
 #[case::snippets_that_stop_redis("HA-26 --tags @shared", "Redis does not start with the tuning snippets")]
 fn a_built_in_guarantee_names_its_help_on_a_copy_of_the_example(#[case] selection: &str, #[case] words: &str) {
     let repository = Repository::of(&[]);
     repository.shell(&format!("cp -R '{}/k8s/aikernel/base' k8s", env!("CARGO_MANIFEST_DIR"))).passes();
-    on_one_line(repository.run(&format!("verify aikernel --manifests k8s --guarantee {selection}"))).is(0, &[words]);
+    let answer = on_one_line(repository.run(&format!("verify aikernel --manifests k8s --guarantee {selection}")));
+    answer.is(0, &[words]);
+    assert!(!answer.output.contains("assuming this machine's"), "{}", answer.output);
 }
 
 #[test]

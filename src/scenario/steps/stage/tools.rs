@@ -19,7 +19,7 @@ use std::path::Path;
 const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv cut:cdf date:u dirname: expr: false: \
     grep:ABCEFceimnoqsvwx head:cn hostname:fis id:gnu ln:fns ls:Aal md5sum: mkdir:mp mktemp:d mv:f printenv: pwd: rm:Rfrv rmdir: \
     sed:Eeinr seq: sha1sum: sha256sum: sleep: sort:nru sync: tail:cfn tee:a touch: tr:cds true: uniq:c wc:clw whoami: \
-    readlink:f stat:Lc uname:amnrs xargs:Inr";
+    flock:nsux readlink:f stat:Lc uname:amnrs xargs:Inr";
 /// The shell of BusyBox has these, and that of Debian does not.
 const ONLY_IN_ASH: [&str; 3] = ["[[", "let", "source"];
 /// Scripts often call these, and the official images on Debian do not have them.
@@ -61,7 +61,7 @@ pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server:
         return None;
     }
     let tools = tools.join(", ");
-    let install = if needs_busybox && which::which("busybox").is_err() { "install busybox-static, or " } else { "" };
+    let install = if needs_busybox && shell::applets().is_empty() { "install busybox-static, or " } else { "" };
     let text = format!("{written} may lack {tools} of this machine, or behave differently; {install}run with access to the registry");
     let record = Assumption::new(Kind::StandIn, Effect::Helps, format!("this machine's {tools}"), text);
     Some(if is_of_server { record } else { record.in_application() })
@@ -102,12 +102,18 @@ fn is_portable(command: &Command) -> bool {
         "getent" | "kill" | "printf" | "sh" => true,
         "[" | "test" => !command.has_argument("=="),
         // Debian's shell always reads escapes, and that of BusyBox only after `-e`.
-        "echo" => arguments.all(|word| !word.contains('\\') && !["-e", "-en", "-ne"].contains(&word.as_str())),
+        "echo" => arguments.all(|word| !has_escape(word) && !["-e", "-en", "-ne"].contains(&word.as_str())),
         tool => {
             let Some(letters) = PORTABLE.split(' ').find_map(|row| row.strip_prefix(tool)?.strip_prefix(':')) else { return false };
             arguments.filter_map(|word| word.strip_prefix('-')).all(|option| has_only(option, letters))
         }
     }
+}
+
+/// A value that only the container knows is shown as the `$(…)` that makes it, whose backslashes are not in the value.
+fn has_escape(word: &str) -> bool {
+    let Some((before, rest)) = word.split_once("$(") else { return word.contains('\\') };
+    before.contains('\\') || rest.rsplit_once(')').is_some_and(|(_, after)| after.contains('\\'))
 }
 
 /// Whether an option, without its first dash, has only these letters before its value.
@@ -124,6 +130,7 @@ mod tests {
     #[rstest::rstest]
     #[case("until redis-cli ping | grep -qx PONG; do sleep 0.5; done", false, false)]
     #[case("cut -d: -f2 a | head -1 >b; echo 'done\\n'; exec redis-server", false, false)]
+    #[case(r#"flock 9; info=$(redis-cli INFO | tr -d '\r'); echo "$info" | grep role"#, false, false)]
     #[case("cp --preserve=mode a b", true, false)]
     #[case("echo 'a\\nb' >redis.conf", true, false)]
     #[case("if [[ -f a ]]; then exit; fi", true, false)]
