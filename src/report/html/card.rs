@@ -41,8 +41,8 @@ pub(super) struct Card<'a> {
     snippet: Option<String>,
     /// What its findings do not have, for the fold.
     details: Vec<(&'static str, String)>,
-    /// The first scenario that did not pass for this reason.
-    failure: Option<&'a ScenarioResult>,
+    /// One scenario for each way in which this cause ended some.
+    failures: Vec<&'a ScenarioResult>,
     guarantees: Vec<&'a Guarantee<'a>>,
     /// The indices of its findings among those of the run.
     indices: Vec<usize>,
@@ -79,7 +79,7 @@ impl<'a> Card<'a> {
             findings: Vec::new(),
             snippet: None,
             details: Vec::new(),
-            failure: None,
+            failures: Vec::new(),
             guarantees: Vec::new(),
             indices: Vec::new(),
         }
@@ -97,9 +97,13 @@ impl<'a> Card<'a> {
     fn of_problem(problem: Problem<'a, 'a>) -> Self {
         let mut card = match &problem.source {
             Source::Finding(fault) => Self::of_fault(fault, &problem.affected),
-            Source::Failure(reason) => Self { failure: Some(reason.scenario), ..Self::of_scenario(&problem, reason.scenario) },
-            Source::Crash(scenario) => Self::of_scenario(&problem, scenario),
+            Source::Failure(Reason { scenario, .. }) | Source::Crash(scenario) => Self::of_scenario(&problem, scenario),
         };
+        for source in problem.sources() {
+            if let Source::Failure(reason) = source {
+                card.failures.push(reason.scenario);
+            }
+        }
         for source in &problem.repeats {
             let texts = source.findings().into_iter().map(|(_, finding)| finding.text.clone());
             let others: Vec<String> = texts.filter(|text| *text != card.text).collect();
@@ -145,11 +149,15 @@ impl<'a> Card<'a> {
             Some((first, snippet)) => (first.to_owned(), Some(snippet.to_owned())),
             None => (reason.text(), None),
         };
-        Self { is_reason: true, snippet, failure: Some(reason.scenario), ..Self::new(Urgency::NotTested, title, text) }
+        Self { is_reason: true, snippet, failures: vec![reason.scenario], ..Self::new(Urgency::NotTested, title, text) }
+    }
+
+    fn ends_a_scenario_of(&self, row: &Row<'_>) -> bool {
+        self.failures.iter().any(|failure| row.scenarios.iter().any(|scenario| scenario.ends_like(failure)))
     }
 
     pub(super) fn concerns(&self, row: &Row<'_>) -> bool {
-        self.failure.is_some_and(|failure| row.scenarios.iter().any(|scenario| scenario.ends_like(failure)))
+        self.ends_a_scenario_of(row)
             || self.guarantees.iter().any(|guarantee| row.is_of(guarantee))
             || self.indices.iter().any(|index| row.findings.contains(index))
     }
@@ -186,19 +194,20 @@ impl<'a> Card<'a> {
     }
 
     fn render(&self, rows: &[&Row<'_>]) -> Markup {
-        let lead = Style::cut(self.text.lines().next().unwrap_or_default(), LONGEST_TEXT);
-        let says_more = !lead.trim_end_matches('.').eq_ignore_ascii_case(&self.title);
+        // A longer text is only in the fold.
+        let lead = self.text.lines().next().filter(|line| Style::columns(line) <= LONGEST_TEXT).unwrap_or_default();
+        let says_more = !lead.is_empty() && !lead.trim_end_matches('.').eq_ignore_ascii_case(&self.title);
         let added = self.findings.iter().filter_map(|finding| finding.citation.as_deref()).find(|citation| citation.added_by_us);
-        let [shown, folded] = self.notes(&lead);
+        let [shown, folded] = self.notes(lead);
         let mut concerned: Vec<_> = rows.iter().copied().filter(|row| self.concerns(row)).collect();
         concerned.sort_by_cached_key(|row| row.guarantee.map(|guarantee| id_order(&guarantee.id)));
         let (blocked, affected): (Vec<_>, Vec<_>) =
-            concerned.into_iter().partition(|row| row.mark == Mark::Blocked && self.mark() == Mark::Violated);
+            concerned.into_iter().partition(|row| row.mark == Mark::Blocked && self.urgency.is_error() && self.ends_a_scenario_of(row));
         html! {
             li class={ "problem card " (self.mark().class()) } id={ "problem_" (self.number) } {
                 span.sign { @if self.is_reason { "–" } @else { (self.number) } }
                 h3 { (prose(&self.title)) }
-                @if says_more { p { (sentence(&lead)) } }
+                @if says_more { p { (sentence(lead)) } }
                 @if let Some(citation) = added { p { (sentence(&citation.to_string())) } }
                 @for (name, text) in &shown { p { b { (first_large(name)) ":" } " " (prose(text)) } }
                 @if let Some(snippet) = &self.snippet { pre { (snippet) } }
