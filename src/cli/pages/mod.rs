@@ -34,7 +34,7 @@ If several apply, the exit code is the first of 70, 130, 1, 3 and 4. To let a CI
 * `check`: 1 for an error, and with `--strict` for a warning. 4 if there is no Redis, or one that cannot be checked.
 * `fix`: the code of `verify` on the fixed manifests.
 * `gate`: 1 if something got worse, and 4 if it [cannot tell](../changes/gate.md#if-the-gate-is-red). 2 if `verify` could not start after the change, and 3 if the changed files cannot be read or the base does not exist.
-* `mutate`: the code of `verify` if the unchanged manifests do not pass. Otherwise 5 if it finds a [gap in your guarantees](../guarantees/mutate.md).
+* `mutate`: the code of `verify` if the unchanged manifests do not pass. Otherwise 5 if it finds a [gap in your guarantees](../guarantees/mutate.md), and 4 if no mistake changes what a guarantee checks.
 * `doctor`: 3 if `verify` cannot run on this machine.
 ",
     );
