@@ -154,19 +154,6 @@ pub(crate) fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
     texts.iter().flat_map(|text| text.lines()).any(|line| Some(line.trim()) == refused.strip_suffix('\''))
 }
 
-/// The change that follows from the log of an exporter or another sidecar that exits.
-pub(crate) fn advice(log: &str) -> Option<String> {
-    if let Some((_, error)) = log.split_once("Error loading redis passwords from file") {
-        let file = if error.contains("err: open ") { "readable, and a JSON map" } else { "a JSON map" };
-        return Some(format!(
-            "Give the exporter `REDIS_PASSWORD` from the Secret instead of a password file. That file must be {file} \
-             of addresses to passwords."
-        ));
-    }
-    let flag = log.split_once("flag provided but not defined: ")?.1.split_whitespace().next()?;
-    Some(format!("Correct or remove the flag `{}`.", flag.trim_start_matches('-')))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -238,13 +225,5 @@ spec:
         let set = ManifestSet::parse(map, "c.yaml").expect("manifests");
         let cause = Cause { last_words: log.iter().map(|line| (*line).to_owned()).collect(), ..Cause::default() };
         assert_eq!(refuses_a_line_of(&set, &cause), is_certain);
-    }
-
-    #[rstest::rstest]
-    #[case("Error loading redis passwords from file /login/word, err: invalid character '4'", Some("must be a JSON map"))]
-    #[case("flag provided but not defined: -redis.adr", Some("`redis.adr`"))]
-    #[case("panic: out of range", None)]
-    fn only_a_crash_that_is_understood_gets_advice(#[case] log: &str, #[case] words: Option<&str>) {
-        assert_eq!(advice(log).map(|text| words.is_some_and(|words| text.contains(words))), words.map(|_| true));
     }
 }

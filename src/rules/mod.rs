@@ -45,7 +45,7 @@ use crate::{
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 pub(crate) use category::Category;
-pub(crate) use causes::Exposure;
+pub(crate) use causes::{Exposure, container_does_not_start::crash_advice};
 pub(crate) use checks::{check, predict, without_redis};
 pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};
@@ -330,7 +330,7 @@ pub(crate) fn crashed(subject: String, crash: &crate::verdicts::Cause, place: Op
         place,
         why: crash.text.clone(),
         evidence: crash.last_words.clone(),
-        fix: crash::advice(&crash.last_words.join("\n")),
+        fix: crash_advice(&crash.last_words.join("\n")),
         ..Explanation::default()
     };
     Draft::new(&causes::CONTAINER_DOES_NOT_START, explanation.fails(Source::Observed)).finish()

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Category, Facts, Rule, context::Context, crash, explanation::Explanation},
+    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         view::ProblemKind,
         wordings::{Logged, refused_lines},
@@ -31,7 +31,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else if monitors_no_host(&crash.text) {
         explanation.fix("The script found no master and left the host empty. Let it default to the first Redis pod.")
     } else {
-        Explanation { fix: crash::advice(&crash.text), ..explanation }
+        Explanation { fix: crash_advice(&crash.text), ..explanation }
     })
 }
 
@@ -65,4 +65,30 @@ fn default_master(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
         variable,
         format!("${{{name}:-{}{domain}}}", facts.pod_name(&facts.redis.server, 0)?),
     )])
+}
+
+/// The change that follows from the log of an exporter or another sidecar that exits.
+pub(crate) fn crash_advice(log: &str) -> Option<String> {
+    if let Some((_, error)) = log.split_once("Error loading redis passwords from file") {
+        let file = if error.contains("err: open ") { "readable, and a JSON map" } else { "a JSON map" };
+        return Some(format!(
+            "Give the exporter `REDIS_PASSWORD` from the Secret instead of a password file. That file must be {file} \
+             of addresses to passwords."
+        ));
+    }
+    let flag = log.split_once("flag provided but not defined: ")?.1.split_whitespace().next()?;
+    Some(format!("Correct or remove the flag `{}`.", flag.trim_start_matches('-')))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case("Error loading redis passwords from file /login/word, err: invalid character '4'", Some("must be a JSON map"))]
+    #[case("flag provided but not defined: -redis.adr", Some("`redis.adr`"))]
+    #[case("panic: out of range", None)]
+    fn only_a_crash_that_is_understood_gets_advice(#[case] log: &str, #[case] words: Option<&str>) {
+        assert_eq!(crash_advice(log).map(|text| words.is_some_and(|words| text.contains(words))), words.map(|_| true));
+    }
 }

@@ -20,7 +20,7 @@ mod cluster_stale_addresses;
 mod comment_after_setting;
 mod compose_no_restart_policy;
 mod config_file_not_read;
-mod container_does_not_start;
+pub(super) mod container_does_not_start;
 mod data_directory_not_writable;
 mod data_file_removed;
 mod data_format_unreadable;

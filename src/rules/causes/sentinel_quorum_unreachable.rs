@@ -70,7 +70,12 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
         let quorum = monitor.quorum.filter(|quorum| u64::from(*quorum) > all)?;
         let why = format!("a failover may never begin: the quorum is {quorum} and the number of Sentinels is {all}");
         let explanation = Explanation::new(&sentinel.server, why).at(monitor.place.clone()).fails(facts.scale_source(&sentinel.server));
-        Some(if all < 3 { explanation } else { explanation.fix(format!("Set the quorum to {}.", all / 2 + 1)) })
+        let fix = if all < 3 {
+            format!("{} If you need no failover, set the quorum to {all}.", RULE.fix)
+        } else {
+            format!("Set the quorum to {}.", all / 2 + 1)
+        };
+        Some(explanation.fix(fix))
     })
     .collect()
 }

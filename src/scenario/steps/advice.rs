@@ -41,7 +41,7 @@ impl World {
     /// Without a line of its own, a failure points at the container of Redis.
     pub(crate) fn advice(&self, failure: &Failure) -> Advice {
         let place = failure.places().first().cloned().or_else(|| self.stage.place_of_field(""));
-        let of_crash = failure.cause().and_then(|cause| rules::crash::advice(&cause.last_words.join("\n")));
+        let of_crash = failure.cause().and_then(|cause| rules::crash_advice(&cause.last_words.join("\n")));
         Advice { fix: failure.fix().cloned().or(of_crash.map(|text| Fix::advice(text, true))), place }
     }
 
