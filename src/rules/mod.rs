@@ -22,6 +22,7 @@ mod severity;
 mod signs;
 mod stand_ins;
 mod start;
+mod start_script;
 #[cfg(test)]
 mod tests;
 mod uses;

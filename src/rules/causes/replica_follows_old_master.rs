@@ -1,7 +1,7 @@
 //! A replica follows the first master, which has become a replica itself.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation, repairs::start_script},
+    rules::{Rule, context::Context, explanation::Explanation, start_script},
     survival::view::ProblemKind,
 };
 

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::roles::Command,
-    rules::{Facts, Rule, context::Context, explanation::Explanation, repairs::start_script},
+    rules::{Facts, Rule, context::Context, explanation::Explanation, start_script},
     survival::{Event, result::SymptomKind, view::ProblemKind},
 };
 

@@ -1,7 +1,7 @@
 //! A promoted Redis restarts as a replica of the master that it had replaced.
 
 use crate::{
-    rules::{Category, Rule, context::Context, explanation::Explanation, repairs::start_script},
+    rules::{Category, Rule, context::Context, explanation::Explanation, start_script},
     survival::view::{Member, View},
 };
 

@@ -7,7 +7,6 @@ mod correction_edits;
 pub(crate) mod guard;
 mod proposal;
 mod risk;
-pub(super) mod start_script;
 mod trial;
 mod values;
 mod wanted;

@@ -34,7 +34,7 @@ done"#;
 /// How long a Sentinel does nothing after it was held up, for example by DNS.
 const TILT_MS: u64 = 30_000;
 
-pub(in crate::rules) fn follow_sentinels(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+pub(super) fn follow_sentinels(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     if facts.lines(server).iter().any(|(line, _)| line.starts_with("ask_sentinel()")) {
         return None;
