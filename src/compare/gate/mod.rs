@@ -143,6 +143,9 @@ fn test(
 ) -> Result<(), Problem> {
     let configs = configs::read(asked, &versions, unused, changes)?;
     applications::choose(asked, &configs, changes)?;
+    if asked.what.names.is_empty() && !asked.what.guarantees.is_empty() {
+        asked.what.names = systems::with_guarantees(&asked.what, &configs[0]);
+    }
     let asked = &*asked;
     if !asked.trust_change {
         untrusted::confine(&mut versions, asked, &configs[0], asked.variables, changes)?;

@@ -3,8 +3,9 @@
 use super::{diff::Diff, gaps::Gap, rules::Rules, set::Set, side::Side, state::State};
 use crate::{
     base::redact::Redactor,
+    config_file::Config,
     plan::spec::{Document, Markdown},
-    scenario::{problem::Problem, run::hiding_definitions},
+    scenario::{problem::Problem, run::hiding_definitions, selection::Selection},
     verdicts::change::Changes,
 };
 use std::path::Path;
@@ -32,6 +33,18 @@ pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
         all.iter().flat_map(|names| &names[index]).for_each(|name| side.select(name));
     }
     all
+}
+
+/// The systems that `--guarantee` means without a name. Rendering reports features that cannot be read.
+pub(super) fn with_guarantees(what: &Selection, config: &Config) -> Vec<String> {
+    let mut names = Vec::new();
+    for (name, system) in &config.systems.own {
+        let (documents, _) = Document::read_all_with_remarks(&system.features, &config.root_of_paths).unwrap_or_default();
+        if documents.iter().flat_map(|document| &document.guarantees).any(|guarantee| what.takes(&guarantee.id)) {
+            names.push(name.clone());
+        }
+    }
+    names
 }
 
 /// The name that the report uses.

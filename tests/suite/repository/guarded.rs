@@ -98,6 +98,11 @@ fn the_files_decide(#[case] change: &str, #[case] exit: i32, #[case] words: &str
     assert!(!answer.output.contains("before and after the change"), "{}", answer.output);
 }
 
+#[test]
+fn an_id_selects_its_system() {
+    gate("", "redis s/900/800/", "--guarantee JOB-1").is(0, &["nothing got worse"]);
+}
+
 #[rstest]
 #[case::a_lower_row("", "redis s/900/450/; feature s/500/450/", 1, "with the scenario of the base")]
 #[case::a_removed_row("", "redis s/900/450/; feature /500/d", 1, "holds → VIOLATED")]
