@@ -67,8 +67,10 @@ fn of_violation(promise: &str) -> String {
 fn of_message(message: &str) -> Option<String> {
     let message = without_wait(message);
     let seen = first_clause(message);
-    let expected = message[seen.len()..].strip_prefix("; expected ").map(|rest| format!("{seen}, expected {}", first_clause(rest)));
-    let title = expected.into_iter().chain([seen.to_owned()]).find(|text| is_title(text))?;
+    let details = &message[seen.len()..];
+    let seen = with_short_field(seen);
+    let expected = details.strip_prefix("; expected ").map(|rest| format!("{seen}, expected {}", first_clause(rest)));
+    let title = expected.into_iter().chain([seen]).find(|text| is_title(text))?;
     Some(capitalized(title.trim_end_matches(['.', ':'])))
 }
 
@@ -78,6 +80,13 @@ fn without_wait(message: &str) -> &str {
         Some((start, rest)) if start.strip_prefix("after ").is_some_and(|seconds| seconds.parse::<f64>().is_ok()) => rest,
         _ => message,
     }
+}
+
+/// The clause with only the last two names of the field that ends it.
+fn with_short_field(clause: &str) -> String {
+    let Some((start, pointer)) = clause.split_once(" at /spec/") else { return clause.to_owned() };
+    let names: Vec<&str> = pointer.split('/').filter(|name| name.parse::<usize>().is_err()).collect();
+    format!("{start} at {}", names[names.len().saturating_sub(2)..].join("."))
 }
 
 fn first_clause(text: &str) -> &str {
@@ -124,6 +133,7 @@ mod tests {
     #[case("Sentinel does not start: container sentinel crash-loops: its log: *** FATAL CONFIG", "Sentinel does not start")]
     #[case("appendonly is \"no\"; expected \"yes\", at k8s/redis.yaml:3", "appendonly is \"no\", expected \"yes\"")]
     #[case("after 60 s: the Service shop/redis has no endpoint\nmore", "The Service shop/redis has no endpoint")]
+    #[case("Pod a/b has 1 at /spec/containers/0/resources/limits/cpu; expected 2", "Pod a/b has 1 at limits.cpu, expected 2")]
     #[case("the backup fails at README.md:12 (exit code 1)", "Not met: A promise")]
     #[case("GET k answers \"ERR: no\"", "Not met: A promise")]
     #[case("redis-0: Ready to accept connections", "Not met: A promise")]
