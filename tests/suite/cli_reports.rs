@@ -163,7 +163,7 @@ onload = () => {
       });
       if (!parts[4].innerText.includes("script>document.body.remove()")) told("the markup of the document is not shown");
       const fix = page.querySelector(".problem");
-      if (!fix.innerText.includes("Set resources.requests.memory to 128Mi") || clientWidth > 1000 && fix.offsetTop + fix.offsetHeight > 800) told("no fix on the first screen");
+      if (!fix.innerText.includes("resources.requests.memory of Deployment till/redis to 128Mi") || clientWidth > 1000 && fix.offsetTop + fix.offsetHeight > 800) told("no fix on the first screen");
     }
     for (const picture of page.querySelectorAll("svg:not(svg svg)")) {
       const room = picture.getBoundingClientRect();

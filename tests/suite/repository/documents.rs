@@ -19,7 +19,11 @@ fn a_violation_has_its_section_its_line_and_its_change_in_every_format() {
         ["document  \"Running the till\", section \"Size\" (till.md:7)", "expected  Redis requests", "seen   ", "manifest  redis.yaml:15"];
     repository.run(&format!("verify till{reports}")).is(1, &rows);
     for format in formats {
-        let fix = if format == "html" { "memory</code> to <code>128Mi</code>" } else { "`resources.requests.memory` to `128Mi`" };
+        let fix = if format == "html" {
+            "memory</code> of Deployment till/redis to <code>128Mi</code>"
+        } else {
+            "resources.requests.memory` of Deployment till/redis to `128Mi`"
+        };
         repository.shell(&format!("cat {format} && ! grep made-up {format}")).is(0, &["till.md:7", fix]);
     }
 }
