@@ -107,7 +107,7 @@ fn hosts_resolve_as_their_clients_say() {
 #[rstest]
 fn a_report_has_names_as_they_are_written(#[values("check", "verify --event container-killed")] command: &str) {
     let answer = project("environment: [QUEUE_URL=redis://shop_redis]", "shop_redis", &[]).run(command);
-    answer.is(0, &["[snapshot-only] service shop_redis"]);
+    answer.is(0, &["[snapshot-only]", "snapshot\n    service shop_redis: "]);
     assert!(!answer.output.contains("shop-redis"), "{}", answer.output);
 }
 
