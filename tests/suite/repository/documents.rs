@@ -32,7 +32,9 @@ fn a_violation_has_its_section_its_line_and_its_change_in_every_format() {
 fn a_missing_object_has_the_line_of_redis_in_the_json_report_too() {
     let tree = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/trees/mcp-wrong-claim-template");
     let answer = Repository::of(&[]).run(&format!("verify mcp --manifests {tree} --guarantee MCP-P1 --format json"));
-    answer.is(1, &["Add the object mcp/PersistentVolumeClaim/redis-data-pvc."]);
+    answer.is(1, &["there is no object mcp/PersistentVolumeClaim/redis-data-pvc"]);
+    // Redis mounts the claim template of that name, so it would not use a new claim.
+    assert!(!answer.output.contains("Add the object"), "{}", answer.output);
     let report = answer.json();
     assert_eq!(report["guarantees"][0]["scenarios"][0]["manifests"][0]["line"], 32, "{report:#}");
 }
