@@ -6,6 +6,7 @@ pub(crate) const APPENDFSYNC_NO: &str = "appendfsync-no";
 pub(crate) const CAUSE_UNKNOWN: &str = "cause-unknown";
 pub(crate) const CLIENT_LEAVES_DATA: &str = "client-leaves-data";
 pub(crate) const COMPOSE_NO_RESTART_POLICY: &str = "compose-no-restart-policy";
+pub(crate) const EMPTY_MASTER_WIPES_REPLICAS: &str = "empty-master-wipes-replicas";
 pub(crate) const FLUX_VARIABLE_UNSET: &str = "flux-variable-unset";
 pub(crate) const MANIFESTS_DO_NOT_START: &str = "manifests-do-not-start";
 pub(crate) const OLD_DATA_NOT_PERSISTENT: &str = "old-data-not-persistent";
@@ -15,3 +16,6 @@ pub(crate) const VOLUME_REPLACED: &str = "volume-replaced";
 pub(crate) const WAY_CLOSED: &str = "way-closed";
 pub(crate) const WORKER_NOT_TESTED: &str = "worker-not-tested";
 pub(crate) const WORKLOAD_NOT_RESTARTED: &str = "workload-not-restarted";
+
+/// The races that can lose writes.
+pub(crate) const RACES: [&str; 2] = [EMPTY_MASTER_WIPES_REPLICAS, PODS_OVERLAP];

@@ -12,11 +12,11 @@ use crate::{
         view::{Member, View},
         wordings::Logged,
     },
-    verdicts::finding::Finding,
+    verdicts::{finding::Finding, rule_ids},
 };
 
 pub(in crate::rules) const RULE: Rule = Rule {
-    id: "empty-master-wipes-replicas",
+    id: rule_ids::EMPTY_MASTER_WIPES_REPLICAS,
     title: "A master restarts without its data and the replicas copy that",
     category: Category::DataRisk,
     explanation: "A master that restarts before a failover is still master. If it lost its data, each replica drops its own copy in a \

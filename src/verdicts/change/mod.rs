@@ -237,7 +237,7 @@ impl Changes {
                 let turn = if turn == Turn::AsBad && syncs_less { Turn::Worse } else { turn };
                 let is_broken = |(key, works): (_, &bool)| !works && old.is_some_and(|old| old.connections.get(key) == Some(&true));
                 let turn = if turn != Turn::Accepted && seen.connections.iter().any(is_broken) { Turn::Worse } else { turn };
-                let turn = if turn == Turn::Same && seen.has_new_doubt(old) { Turn::Unknown } else { turn };
+                let turn = seen.without_luck(turn, old);
                 let turn = seen.turn_of_workers(old).filter(|_| turn != Turn::Accepted).map_or(turn, |own| own.min(turn));
                 let mut findings: Vec<usize> = seen.findings.iter().map(|index| indices[*index]).collect();
                 let is_untested = seen.unstarted && Turn::BAD.contains(&turn);

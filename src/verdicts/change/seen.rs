@@ -75,8 +75,22 @@ impl Seen {
 
     /// Whether its data matters, and is in doubt for a reason that the base does not have.
     pub(super) fn has_new_doubt(&self, old: Option<&Self>) -> bool {
-        let is_old_race = old.is_some_and(|old| old.doubt == Some(Doubt::Race) || !old.errors.is_empty());
+        // A base that did not start could not show its race.
+        let is_old_race = old.is_some_and(|old| old.doubt == Some(Doubt::Race) || old.lost_race() || old.unstarted);
         !self.may_lose_data && self.doubt.is_some_and(|doubt| doubt != Doubt::Race || !is_old_race)
+    }
+
+    fn lost_race(&self) -> bool {
+        self.errors.iter().chain(&self.observed).any(|id| rule_ids::RACES.contains(&id.as_str()))
+    }
+
+    /// Takes from a turn what it may owe to a lucky run.
+    pub(super) fn without_luck(&self, turn: Turn, old: Option<&Self>) -> Turn {
+        match turn {
+            Turn::Same | Turn::Better | Turn::New if self.has_new_doubt(old) => Turn::Unknown,
+            Turn::Better if self.doubt == Some(Doubt::Race) && old.is_some_and(Self::lost_race) && !self.may_lose_data => Turn::AsBad,
+            _ => turn,
+        }
     }
 
     /// Worse if a worker that listened again no longer does; unknown if one was not tested.
@@ -165,7 +179,7 @@ pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
                 }
             }
             let proven = || own().filter(|finding| finding.basis == Basis::Observed);
-            let is_race_accepted = own().any(|finding| finding.basis == Basis::Predicted && finding.accepted.is_some());
+            let is_race_accepted = own().any(|finding| rule_ids::RACES.contains(&finding.id.as_str()) && finding.accepted.is_some());
             let doubt = result.worst.doubt().filter(|doubt| *doubt != Doubt::Race || !is_race_accepted);
             let reason = reason.map(str::to_owned).or(doubt.map(|doubt| doubt.to_string()));
             all.push(Seen {

@@ -160,6 +160,32 @@ fn a_lucky_run_passes_no_new_race(#[case] is_old: bool, #[case] exit: Exit) {
 }
 
 #[rstest]
+#[case::a_new_redis(None, Turn::Unknown)]
+#[case::after_another_fault(Some("data-on-no-volume"), Turn::Unknown)]
+#[case::after_the_same_race(Some("pods-overlap"), Turn::AsBad)]
+fn a_lucky_run_is_no_improvement(#[case] old_error: Option<&str>, #[case] turn: Turn) {
+    let old = old_error.map(|id| Survival::sample(Event::Rollout, Fate::Loses, None).with(id, Severity::Error, "It is lost."));
+    let mut lucky = Survival::sample(Event::Rollout, Fate::Keeps, None);
+    lucky.details.doubt = Some(crate::verdicts::doubt::Doubt::Race);
+    assert_eq!(compared(&Verdict::of_events(old), &Verdict::of_events([lucky])).changes[0].turn, turn);
+}
+
+#[rstest]
+#[case("pods-overlap", Turn::Same)]
+#[case("workload-not-restarted", Turn::Unknown)]
+fn only_its_own_id_accepts_a_race(#[case] id: &str, #[case] turn: Turn) {
+    let mut lucky = Survival::sample(Event::Upgrade, Fate::Keeps, None).with(id, Severity::Warning, "It may happen.");
+    lucky.details.doubt = Some(crate::verdicts::doubt::Doubt::Race);
+    lucky.details.findings[0].basis = crate::verdicts::finding::Basis::Predicted;
+    lucky.details.findings[0].events = vec![Event::Upgrade];
+    let mut upgrade = Verdict::of_events([lucky]);
+    upgrade.accept(|_| Some("known".into()));
+    let mut changes = Changes::default();
+    changes.add_upgrade("k8s", &Verdict::of_events([Survival::sample(Event::Rollout, Fate::Keeps, None)]), &upgrade);
+    assert_eq!(changes.changes[0].turn, turn);
+}
+
+#[rstest]
 #[case(Use::Cache, Origin::Stated, Fate::Loses, Exit::Conformant)]
 #[case(Use::Cache, Origin::Stated, Fate::NeverStarts, Exit::Violated)]
 #[case(Use::Cache, Origin::Name, Fate::Loses, Exit::Violated)]

@@ -434,4 +434,5 @@ fn a_run_without_a_symptom_refutes_no_race(#[case] id: &str, #[case] example: &s
     let diagnosis = crate::rules::diagnose(&facts, &observation, &[]);
     assert_eq!(diagnosis.findings.iter().any(|finding| finding.id == id), is_kept);
     assert_eq!(diagnosis.race, is_kept.then_some(id));
+    assert!(!is_kept || crate::verdicts::rule_ids::RACES.contains(&id));
 }
