@@ -65,7 +65,11 @@ impl Attempt {
         }
         match retry {
             Retry::WithFewerJobs { message, writes } => {
-                next.reason = Some(message);
+                // The repetition may fail in another way, and its result then replaces this one.
+                next.reason = Some(match &writes {
+                    Writes::Lost(loss) if !message.contains(loss.as_str()) => format!("{message}; {loss}"),
+                    _ => message,
+                });
                 next.earlier.has_unread_writes = writes == Writes::Unread;
             }
             Retry::Alone { message, .. } => {
@@ -158,8 +162,8 @@ impl Retry {
     /// Looks for lost writes in an attempt that ended before its steps did so, and names them in its outcome.
     pub(super) async fn with_lost_writes(self, round: &Round<'_>, case: &Case, world: &World, end: &mut End) -> Self {
         let Self::WithFewerJobs { message, writes: Writes::Kept } = self else { return self };
-        let limits_loss = |redis: &str| (round.limits)(&case.subject.system.name, redis).max_loss.is_some();
-        let writes = whole_run::check_writes(world, limits_loss).await;
+        let max_loss = |redis: &str| (round.limits)(&case.subject.system.name, redis).max_loss;
+        let writes = whole_run::check_writes(world, max_loss).await;
         if let Writes::Lost(loss) = &writes
             && !message.contains(loss.as_str())
             && let Outcome::Broken { message: seen, .. } | Outcome::Failed { message: seen, .. } = &mut end.outcome
@@ -232,6 +236,12 @@ mod tests {
         let mut repeated = result(Fate::Keeps, 700);
         Attempt::first(0).next(retry, &without_verdict()).keep_what_was_seen_earlier(&mut repeated);
         assert_eq!(repeated.outcome == Outcome::Passed, !has_loss);
+    }
+
+    #[test]
+    fn the_reason_for_a_repetition_names_the_loss() {
+        let retry = Retry::WithFewerJobs { message: "a stall".into(), writes: Writes::Lost("3 writes are lost".into()) };
+        assert_eq!(Attempt::first(0).next(retry, &without_verdict()).reason.as_deref(), Some("a stall; 3 writes are lost"));
     }
 
     #[test]

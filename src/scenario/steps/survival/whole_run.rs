@@ -2,8 +2,9 @@
 
 use crate::{
     base::assumption::Assumption,
+    plan::spec::Property,
     rules,
-    scenario::steps::{Step, World, survival::judge},
+    scenario::steps::{Step, World, survival::judge, words},
     survival::{
         Event, Severity,
         check::check,
@@ -13,7 +14,8 @@ use crate::{
     },
     verdicts::finding::{Basis, Finding},
 };
-use std::sync::Arc;
+use cucumber::gherkin;
+use std::{sync::Arc, time::Duration};
 
 /// Completes the observation, and returns what it proves or cannot refute. These are warnings: no step has failed by them.
 pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
@@ -58,12 +60,13 @@ pub(crate) enum Writes {
     Unread,
 }
 
-/// If `limits_loss` holds for the name of its Redis, a loss that the settings allow counts too.
-pub(crate) async fn check_writes(world: &World, limits_loss: impl Fn(&str) -> bool) -> Writes {
+/// A loss that the settings allow counts too if it exceeds the bound of a step that is left, or `max_loss` for the name of its Redis.
+pub(crate) async fn check_writes(world: &World, max_loss: impl Fn(&str) -> Option<Duration>) -> Writes {
     let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
     let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults() && !allows_loss) else { return Writes::Kept };
-    let is_strict = limits_loss(&run.plan.redis.server.id.workload.to_string());
-    let observed = || writes_of(run.observation.borrow().clone(), is_strict);
+    let of_steps = world.stage.case.scenario.steps.iter().skip(world.step).find_map(bound_on_loss);
+    let bound = max_loss(&run.plan.redis.server.id.workload.to_string()).into_iter().chain(of_steps).min();
+    let observed = || writes_of(run.observation.borrow().clone(), bound);
     let so_far = observed();
     // An event reads its writes back itself, and a second reading would replace a loss that is known.
     if world.stage.case.tagged_event().is_some() || matches!(so_far, Writes::Lost(_)) {
@@ -79,10 +82,28 @@ pub(crate) async fn check_writes(world: &World, limits_loss: impl Fn(&str) -> bo
     }
 }
 
-fn writes_of(mut observation: Observation, is_strict: bool) -> Writes {
+/// The time whose writes this step allows to be lost; `None` if it sets no bound.
+fn bound_on_loss(step: &gherkin::Step) -> Option<Duration> {
+    if Property::ChecksWrites.is_of(step) {
+        return (Property::ChecksWrites.first_argument(step) != Some("all")).then_some(Duration::ZERO);
+    }
+    Some(Property::LimitsLoss.first_argument(step)?.parse::<words::Duration>().ok()?.0)
+}
+
+/// It reads the writes themselves, because a loss that no setting prevents has no symptom.
+fn loss_beyond(observation: &Observation, bound: Duration) -> Option<String> {
+    let (earlier, lost_ms) = observation.loss();
+    if earlier > 0 {
+        return Some(format!("{earlier} acknowledged writes are lost"));
+    }
+    (Duration::from_millis(lost_ms) > bound).then(|| format!("{lost_ms} ms of acknowledged writes are lost"))
+}
+
+fn writes_of(mut observation: Observation, bound: Option<Duration>) -> Writes {
     let mut losses = symptoms_of(&mut observation, false).into_iter().filter(|symptom| symptom.kind.is_loss());
-    match losses.find(|loss| is_strict || loss.severity == Severity::Error) {
-        Some(loss) => Writes::Lost(loss.text),
+    let against_settings = losses.find(|loss| loss.severity == Severity::Error).map(|loss| loss.text);
+    match against_settings.or_else(|| loss_beyond(&observation, bound?)) {
+        Some(loss) => Writes::Lost(loss),
         None if observation.shards.iter().any(|shard| has_writes(shard) && shard.read_back.is_none()) => Writes::Unread,
         None => Writes::Kept,
     }
@@ -136,21 +157,34 @@ mod tests {
     }
 
     #[rstest]
-    #[case::kept("control-single.pod-deleted", true, false)]
-    #[case::promised("init-deletes-snapshot.pod-deleted", false, true)]
-    #[case::not_promised("same-reason.node-rebooted", false, false)]
-    #[case::limited("same-reason.node-rebooted", true, true)]
-    fn a_stall_hides_no_loss(#[case] name: &str, #[case] is_strict: bool, #[case] is_lost: bool) {
-        let writes = writes_of(Observation { stall: Some("3 s".into()), ..recorded(name) }, is_strict);
+    #[case::kept("control-single.pod-deleted", Some(0), false)]
+    #[case::promised("init-deletes-snapshot.pod-deleted", None, true)]
+    #[case::not_promised("same-reason.node-rebooted", None, false)]
+    #[case::limited("same-reason.node-rebooted", Some(60), true)]
+    #[case::allowed_only_by_the_settings("control-sentinel.master-isolated", Some(0), true)]
+    #[case::within_the_bound("control-sentinel.master-isolated", Some(60), false)]
+    fn a_stall_hides_no_loss(#[case] name: &str, #[case] seconds: Option<u64>, #[case] is_lost: bool) {
+        let writes = writes_of(Observation { stall: Some("3 s".into()), ..recorded(name) }, seconds.map(Duration::from_secs));
         assert_eq!(matches!(writes, Writes::Lost(_)), is_lost);
         assert_ne!(writes, Writes::Unread);
+    }
+
+    #[rstest]
+    #[case("no acknowledged writes are lost", Some(0))]
+    #[case("every acknowledged write is still there", Some(0))]
+    #[case("at most 2 seconds of acknowledged writes are lost", Some(2))]
+    #[case("all acknowledged writes are lost", None)]
+    #[case("Redis recovers within 5 seconds", None)]
+    fn a_step_that_did_not_run_bounds_the_loss(#[case] text: &str, #[case] seconds: Option<u64>) {
+        let step = gherkin::Step::builder().keyword(String::new()).ty(gherkin::StepType::Then).value(text.into()).build();
+        assert_eq!(bound_on_loss(&step), seconds.map(Duration::from_secs));
     }
 
     #[test]
     fn writes_that_were_not_read_back_are_not_kept() {
         let mut observation = recorded("control-single.pod-deleted");
         observation.shards[0].read_back = None;
-        assert_eq!(writes_of(observation, false), Writes::Unread);
+        assert_eq!(writes_of(observation, None), Writes::Unread);
     }
 
     #[test]
