@@ -293,6 +293,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     }
 }
 
+declare!(the_old_master_comes_back: ChecksWrites);
 /// The old master must rejoin as a replica, without being master again in between, and hold every acknowledged write.
 #[then("the old master rejoins as a replica and has every acknowledged write")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {

@@ -5,6 +5,7 @@ use crate::{
         assumption::{Assumption, Effect, Kind},
         wait::{Look, Until},
     },
+    plan::spec::declare,
     scenario::steps::{Failure, Step, World, stage::obstacles::missing_image, survival::diagnose},
     survival::{
         replies,
@@ -139,6 +140,7 @@ async fn every_sentinel_names_the_same(world: &mut World) -> Step {
     all_agree(world).await.map(drop)
 }
 
+declare!(master_and_replicas_have_every_write: ChecksWrites);
 /// Waits until the replicas are up to date and then reads back all acknowledged writes from each Redis.
 #[then("master and replicas have every acknowledged write")]
 async fn master_and_replicas_have_every_write(world: &mut World) -> Step {

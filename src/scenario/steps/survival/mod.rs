@@ -162,6 +162,7 @@ async fn kept_as_far_as_promised(world: &mut World) -> Step {
     judge::judge(world, &run).await
 }
 
+declare!(no_write_is_lost: ChecksWrites);
 /// Fails if Redis does not recover from the event or loses any acknowledged write, even one that its settings allow it to lose.
 #[then("no write that was acknowledged before or during the event is lost")]
 async fn no_write_is_lost(world: &mut World) -> Step {
