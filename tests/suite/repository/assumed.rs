@@ -109,6 +109,13 @@ fn a_tool_that_alpine_lacks_is_named(#[case] script: &str, #[case] exit: i32, #[
 }
 
 #[test]
+fn an_alpine_tag_gets_the_shell_and_tools_of_busybox() {
+    let script = "let a=1 && sed --help 2>&1 | grep -q BusyBox && exec redis-server";
+    let manifests = compose("redis:7.0-alpine", &format!("command: [sh, -c, '{script}']"));
+    verify(&manifests, &format!("Given Redis runs\n{PING}"), "").is(0, &["OWN-1"]);
+}
+
+#[test]
 fn what_a_stand_in_lacks_to_start_is_a_record() {
     let repository = Repository::of(&[("compose.yaml", &compose("redis:7.0", "command: --loadmodule /usr/lib/none.so"))]);
     repository.run("verify . --event pod-deleted --format json").is(4, &["\"the stand-in for redis:7.0 lacks a module\"", "\"hinders\""]);
