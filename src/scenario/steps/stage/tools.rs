@@ -22,6 +22,10 @@ const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh
     flock:nsux readlink:f stat:Lc uname:amnrs xargs:Inr";
 /// The shell of BusyBox has these, and that of Debian does not.
 const ONLY_IN_ASH: [&str; 3] = ["[[", "let", "source"];
+/// Besides the portable ones, every Debian has these, from its required packages.
+const IN_DEBIAN: &str = "[ apt apt-get bash chroot cmp comm dash dd df diff du echo egrep env fgrep find fold getconf getent getopt groups \
+    gunzip gzip install join kill mkfifo mountpoint nice nl nohup nproc numfmt od paste perl pidof printf realpath rev setpriv setsid sh \
+    sha512sum shuf split stdbuf su tac tar test timeout truncate unlink which yes zcat";
 /// Scripts often call these, and the official images on Debian do not have them.
 const NOT_IN_DEBIAN: &str =
     "curl dig envsubst host ip jq kubectl nc netstat nslookup pgrep ping pkill ps python python3 ss sudo sysctl wget";
@@ -51,7 +55,7 @@ pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server:
         let differs = if needs_busybox {
             differs_from_alpine(&command, |tool| applets.contains_key(tool))
         } else {
-            NOT_IN_DEBIAN.split(' ').any(|tool| tool == command.program() && is_on_machine(tool))
+            !is_in_debian(command.program()) && is_on_machine(command.program())
         };
         if differs {
             push_new(&mut tools, format!("`{}`", command.program()));
@@ -92,6 +96,14 @@ fn differs_from_alpine(command: &Command, is_applet: impl Fn(&str) -> bool) -> b
     }
 }
 
+fn is_in_debian(tool: &str) -> bool {
+    mentions_redis(tool) || portable_options(tool).is_some() || IN_DEBIAN.split(' ').any(|name| name == tool)
+}
+
+fn portable_options(tool: &str) -> Option<&'static str> {
+    PORTABLE.split(' ').find_map(|row| row.strip_prefix(tool)?.strip_prefix(':'))
+}
+
 fn is_on_machine(tool: &str) -> bool {
     ["/usr/bin", "/bin", "/usr/sbin", "/sbin"].iter().any(|folder| Path::new(folder).join(tool).is_file())
 }
@@ -104,7 +116,7 @@ fn is_portable(command: &Command) -> bool {
         // Debian's shell always reads escapes, and that of BusyBox only after `-e`.
         "echo" => arguments.all(|word| !has_escape(word) && !["-e", "-en", "-ne"].contains(&word.as_str())),
         tool => {
-            let Some(letters) = PORTABLE.split(' ').find_map(|row| row.strip_prefix(tool)?.strip_prefix(':')) else { return false };
+            let Some(letters) = portable_options(tool) else { return false };
             arguments.filter_map(|word| word.strip_prefix('-')).all(|option| has_only(option, letters))
         }
     }
@@ -126,6 +138,12 @@ fn has_only(option: &str, letters: &str) -> bool {
 mod tests {
     use super::*;
     use crate::manifest::roles::commands_of;
+
+    #[test]
+    fn an_unknown_tool_may_be_missing_from_debian() {
+        assert!(["sed", "timeout", "redis-cli"].into_iter().all(is_in_debian));
+        assert!(!NOT_IN_DEBIAN.split(' ').chain(["git", "rsync"]).any(is_in_debian));
+    }
 
     #[rstest::rstest]
     #[case("until redis-cli ping | grep -qx PONG; do sleep 0.5; done", false, false)]
