@@ -46,3 +46,5 @@ spec: { type: NodePort, selector: { statefulset.kubernetes.io/pod-name: redis-0 
 { apiVersion: v1, kind: Secret, metadata: { name: strong }, stringData: { password: made-up-and-long } }
 ---
 { apiVersion: v1, kind: ConfigMap, metadata: { name: notes }, data: { text: "# appendonly yes\nappendonly no" } }
+---
+{ apiVersion: v1, kind: ConfigMap, metadata: { name: limits }, data: { app.json: '{"cache": {"ttl": 60}}' } }

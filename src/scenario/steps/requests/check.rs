@@ -29,7 +29,7 @@ declare!(check: Lasts);
 #[given(expr = "{part}{subject} {comparison}{wait}")]
 #[then(expr = "{part}{subject} {comparison}{wait}")]
 async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comparison, wait: Wait) -> Step {
-    let mut check = Check { part, subject, comparison, wait };
+    let mut check = Check::new(part, subject, comparison, wait);
     check.validate().map_err(Failure::broken)?;
     if check.subject == Subject::Reading(Reading::Container) {
         // The answer is its whole workload, which has the lines, the schema and the defaults.

@@ -374,10 +374,20 @@ impl Check {
     /// That of its step. An attribute takes only a literal, so a test compares the two.
     pub(super) const EXPRESSION: &str = "{part}{subject} {comparison}{wait}";
 
+    /// Joins two pointers: `the field "/a" of … has "x" at "/b"` is `… has "x" at "/a/b"`.
+    pub(super) fn new(part: Part, subject: Subject, comparison: Comparison, wait: Wait) -> Self {
+        match (part, comparison) {
+            (Part::Field(outer), Comparison::HasAt(value, inner)) if outer.starts_with('/') => {
+                Self { part: Part::Whole, subject, comparison: Comparison::HasAt(value, format!("{outer}{inner}")), wait }
+            }
+            (part, comparison) => Self { part, subject, comparison, wait },
+        }
+    }
+
     /// `None` for any other step, and for one with a bad parameter.
     pub(super) fn of_step(text: &str) -> Option<Self> {
         let mut next = GRAMMAR.read(Self::EXPRESSION, text)?;
-        Some(Self { part: next.parse().ok()?, subject: next.parse().ok()?, comparison: next.parse().ok()?, wait: next.parse().ok()? })
+        Some(Self::new(next.parse().ok()?, next.parse().ok()?, next.parse().ok()?, next.parse().ok()?))
     }
 
     /// Fails for parameters that make no sense together.
@@ -392,6 +402,7 @@ impl Check {
             }
             (Part::Header(_) | Part::Duration, _) if !is_of_answers => "only an answer has a header or a duration",
             (_, comparison) if comparison.is_about_status() && !is_of_answers => "only an answer has a status; compare the value instead",
+            (Part::Field(_), Comparison::HasAt(..)) => "`has … at` continues a JSON pointer; write the field like /items/0",
             (part, _) if *part != Part::Whole && is_about_whole => "this comparison is about the whole answer; leave the part out",
             (_, Comparison::Range(low, high)) if is_of_answers && low.iter().chain(high).any(Value::is_ambiguous) => AMBIGUOUS,
             (_, Comparison::Is(value) | Comparison::IsNot(value)) if is_of_answers && value.is_ambiguous() => AMBIGUOUS,
@@ -504,6 +515,14 @@ mod tests {
     fn a_bad_parameter_is_refused_with_the_remedy(#[case] expression: &str, #[case] text: &str, #[case] expected: &str) {
         let error = GRAMMAR.strings_in_forms(expression, text).expect_err("refused");
         assert!(error.contains(expected), "{error}");
+    }
+
+    #[test]
+    fn has_at_continues_a_pointer_but_not_a_name() {
+        let check = |text: &str| Check::of_step(text).expect("a check");
+        assert_eq!(check(r#"the field "/a" of the answer has "x" at "/b""#), check(r#"the answer has "x" at "/a/b""#));
+        let error = check(r#"the field "a" of the answer has "x" at "/b""#).validate().expect_err("refused");
+        assert!(error.contains("continues a JSON pointer"), "{error}");
     }
 
     #[test]
