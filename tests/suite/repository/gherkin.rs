@@ -52,6 +52,7 @@ fn no_step_is_lost(#[case] lines: &str, #[case] exit: i32, #[case] expected: &st
 #[rstest]
 #[case("When \"PING\" is sent to Redis", "begin with: Given Redis runs")]
 #[case("Given Redis runs", "there is no answer to check")]
+#[case("Given Redis runs\nWhen the document's commands are run\n```\nkubectl exec redis -- redis-cli ping\n```", "after a block")]
 #[case("Given Redis runs\nWhen \"TTL $KEY\" is sent to Redis", "need each other")]
 #[case("Given Redis runs\nWhen \"WAIT 1 1\" is sent to Redis", "its own connection")]
 #[case("Given Redis runs\nWhen \"SELECT 1\" is sent to Redis", "would not last")]

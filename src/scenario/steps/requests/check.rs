@@ -74,7 +74,8 @@ fn last(world: &World, which: Which) -> Step<Exchange> {
     let steps = &world.stage.case.scenario.steps;
     let is_current = |exchange: &Exchange| steps.iter().take(world.step).skip(exchange.step + 1).all(|step| step.ty == StepType::Then);
     let exchange = world.state.get::<Requests>().last.clone().filter(is_current);
-    let exchange = exchange.ok_or_else(no_answer)?;
+    let action = steps.iter().take(world.step).rfind(|step| step.ty != StepType::Then);
+    let exchange = exchange.ok_or_else(|| no_answer(action))?;
     require_order(which, &exchange.request.repetition)?;
     Ok(exchange)
 }

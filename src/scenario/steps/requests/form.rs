@@ -23,7 +23,7 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
     }
     if let Some(which) = checked_answers(step) {
         let action = earlier.iter().rfind(|step| step.ty != StepType::Then && checked_answers(step).is_none());
-        let request = action.filter(|step| Property::SendsRequest.is_of(step)).ok_or_else(no_answer)?;
+        let request = action.filter(|step| Property::SendsRequest.is_of(step)).ok_or_else(|| no_answer(action))?;
         return require_order(which, &repetition(request)?);
     }
     if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
@@ -52,7 +52,14 @@ fn repetition(request: &gherkin::Step) -> Step<Repetition> {
     Property::SendsRequest.last_argument(request).unwrap_or_default().parse().map_err(Failure::broken)
 }
 
-pub(super) fn no_answer() -> Failure {
+/// `action` is the last `Given` or `When` before the check.
+pub(super) fn no_answer(action: Option<&gherkin::Step>) -> Failure {
+    if action.is_some_and(|step| Property::RunsDocString.is_of(step) || Property::RunsRunbook.is_of(step)) {
+        return Failure::broken(
+            "there is no answer to check after a block of commands; to check the output of `kubectl exec` or `docker exec`, \
+             write its command like: When the command \"redis-cli ping\" is run in the master",
+        );
+    }
     Failure::broken("there is no answer to check: the last Given or When must be a request")
 }
 
