@@ -21,7 +21,7 @@ fn the_page_of_commands_is_current() {
     page.push_str("\n## Shared options\n\nThe global options work with every command.\n");
     let mut by_heading: BTreeMap<&str, Vec<&Arg>> = BTreeMap::new();
     for option in shared {
-        by_heading.entry(option.get_help_heading().unwrap_or("Arguments")).or_default().push(option);
+        by_heading.entry(option.get_help_heading().unwrap_or("Options")).or_default().push(option);
     }
     for (heading, options) in by_heading {
         let _ = write!(page, "\n### {heading}\n{}", table(&options));
@@ -41,9 +41,9 @@ fn is_among(option: &Arg, others: &[&Arg]) -> bool {
     others.iter().any(|other| other.get_id() == option.get_id() && row(other) == row(option))
 }
 
-/// The options that mean the same in several commands.
+/// The options that mean the same in several commands. A positional argument stays with its command.
 fn shared_options(program: &Command) -> Vec<&Arg> {
-    let all: Vec<&Arg> = listed(program).flat_map(options).collect();
+    let all: Vec<&Arg> = listed(program).flat_map(options).filter(|option| !option.is_positional()).collect();
     let mut shared = Vec::new();
     for (position, option) in all.iter().enumerate() {
         if is_among(option, &all[position + 1..]) && !is_among(option, &shared) {
