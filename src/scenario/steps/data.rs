@@ -343,9 +343,9 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
     let written = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault).count();
     let kept = written.saturating_sub(comparison.missed_unix_ns.iter().filter(|at| **at < fault).count());
     if kept > 0 {
-        return Err(Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}"))
-            .pointing_to(world.stage.place_of_data())
-            .unsafely_fixed_by("Correct the document, or keep the data on no persistent volume and turn snapshots off."));
+        return Err(
+            Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}")).pointing_to(world.stage.place_of_data())
+        );
     }
     world.grounds.allows_loss = true;
     world.stage.note(comparison.to_string());

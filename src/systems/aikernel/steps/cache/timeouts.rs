@@ -77,15 +77,15 @@ async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
     let waits = try_join_all(waits).await?;
     let mut failures = Vec::new();
     for (service, (answer, connection)) in services.iter().zip(waits.iter().copied()) {
-        for (took, what, setting) in [(answer, "an answer", "SyncTimeout"), (connection, "a connection", "ConnectTimeout")] {
-            if !is_about(took, wanted) {
-                let words = format!("{service} waits {took} ms for {what}");
-                failures.push(
-                    Failure::violated(words)
-                        .pointing_to(world.stage.place_of_service_setting(setting))
-                        .fixed_by(format!("Set `{setting}` to {wanted}.")),
-                );
-            }
+        let measured = [(answer, "an answer", "SyncTimeout"), (connection, "a connection", "ConnectTimeout")];
+        // The second wait is measured only if the first is right.
+        if let Some((took, what, setting)) = measured.into_iter().find(|(took, ..)| !is_about(*took, wanted)) {
+            let words = format!("{service} waits {took} ms for {what}");
+            failures.push(
+                Failure::violated(words)
+                    .pointing_to(world.stage.place_of_service_setting(setting))
+                    .fixed_by(format!("Set `{setting}` to {wanted}.")),
+            );
         }
     }
     Failure::all(failures)?;
