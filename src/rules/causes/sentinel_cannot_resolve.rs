@@ -28,7 +28,11 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let resolves = context.facts.may_set(context.server(), &["resolve-hostnames yes"]);
-    super::container_does_not_start::logged(context, Logged::UnresolvedMaster).filter(|_| !resolves)
+    let crash = super::container_does_not_start::logged(context, Logged::UnresolvedMaster).filter(|_| !resolves)?;
+    Some(match context.facts.mention(context.server(), &["resolve-hostnames no"]) {
+        Some(line) => crash.at(line).fix("Set `sentinel resolve-hostnames yes`."),
+        None => crash,
+    })
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

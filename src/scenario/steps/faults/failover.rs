@@ -122,7 +122,7 @@ async fn master_stays(world: &mut World, time: Duration) -> Step {
         let view = run.poll().await?;
         if let Some(other) = rival(&view) {
             let failure = Failure::violated(format!("{other} was made master in the place of {old}"));
-            return Err(failure.pointing_to(world.stage.place_of_monitor()));
+            return Err(failure.pointing_to(world.stage.place_of_sentinel_option("down-after-milliseconds")));
         }
         if Instant::now() >= until {
             break view;

@@ -59,6 +59,12 @@ impl Stage {
         Some(sentinel.monitors.first().map_or(&sentinel.server.id.place, |monitor| &monitor.place).clone())
     }
 
+    /// The line that sets this option of the Sentinels, or else the one that makes them monitor the master.
+    pub(in crate::scenario::steps) fn place_of_sentinel_option(&self, name: &str) -> Option<Place> {
+        let read = self.roles().ok()?.sentinels.first()?.server.config.sentinel_option(name).map(|option| option.place.clone());
+        read.or_else(|| self.place_in_config_maps(&format!("sentinel {name} "))).or_else(|| self.place_of_monitor())
+    }
+
     /// Where a field stands of the first object that belongs to Redis in this way; its workload where there is none.
     pub(in crate::scenario::steps) fn place_around(&self, belongs: impl Fn(&Redis) -> Vec<ObjectKey>, field: &str) -> Option<Place> {
         let (set, redis) = (self.set().ok()?, self.redis().ok()?);
