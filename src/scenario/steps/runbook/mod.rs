@@ -188,7 +188,10 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     {
         return Err(missing_image(without, &without.container));
     }
-    let failed = Failure::violated(format!("{what} fails at {line} ({}): {}", output.ended, output.stderr.trim())).standing_at([line]);
+    // What earlier commands printed would hide the error.
+    let of_last_call = output.calls.last().map(|call| call.stderr.trim());
+    let error = of_last_call.filter(|text| !text.is_empty() && output.stderr.trim().ends_with(text)).unwrap_or(output.stderr.trim());
+    let failed = Failure::violated(format!("{what} fails at {line} ({}): {error}", output.ended)).standing_at([line]);
     let Some(run) = world.engine.run.clone() else { return Err(failed) };
     if output.calls.last().is_some_and(|call| !call.stderr.contains(run.plan.redis.data.dir.as_str())) {
         world.stage.assumed.touch(Topic::MissingFile);
