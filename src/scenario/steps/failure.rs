@@ -181,7 +181,7 @@ impl Failure {
     }
 
     /// The same for a setting of the server that the failure points to.
-    pub(super) fn needing_setting(self, name: &str, value: &str) -> Self {
+    pub(crate) fn needing_setting(self, name: &str, value: &str) -> Self {
         self.corrected_by(Some(Correction::Setting { name: name.into(), value: value.into() }))
     }
 

@@ -321,6 +321,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         killer: Killer { step: "the hit rate is at least 90 percent", message: "requests in" },
     },
     Mutant {
+        name: "full-cache-refuses",
+        guarantee: "HA-24",
+        what: "maxmemory-policy noeviction",
+        change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "policy allkeys-lru", "policy noeviction")),
+        killer: Killer { step: "clients request more items than the cache can hold", message: "a full cache refuses" },
+    },
+    Mutant {
         name: "old-texts-stay",
         guarantee: "HA-24",
         what: "clients do not invalidate what they change",

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 impl World {
     /// One setting of the first master. Other masters count as not asked.
-    pub(super) async fn setting(&mut self, name: &str) -> Step<String> {
+    pub(crate) async fn setting(&mut self, name: &str) -> Step<String> {
         let master = self.first_master().await?;
         self.setting_of(&master, name).await?.ok_or_else(|| no_setting(name))
     }

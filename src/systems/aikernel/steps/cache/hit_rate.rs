@@ -55,7 +55,14 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
     let services = cache_clients(world).await?;
     let filled = share(&services, "/workload/fill").await?;
     if filled.not > 0 {
-        return Err(Failure::broken(format!("Redis did not take {} of {} writes", filled.not, filled.resources)));
+        let seen = format!("Redis did not take {} of {} writes", filled.not, filled.resources);
+        if world.setting("maxmemory-policy").await? != "noeviction" {
+            return Err(Failure::broken(seen));
+        }
+        let failure = Failure::violated(format!("{seen}: with noeviction a full cache refuses new entries"));
+        return Err(failure
+            .pointing_to(world.stage.place_of_setting(&["maxmemory-policy"]))
+            .needing_setting("maxmemory-policy", "allkeys-lru"));
     }
     let statuses = || try_join_all(services.iter().map(|service| service.get::<Status>("/redis")));
     let endpoint = world.endpoint(0).await?;
