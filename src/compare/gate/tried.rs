@@ -172,7 +172,9 @@ async fn upgrade(version: &Version, set: &Set, runs: &Runs<'_>) -> Result<Result
         && runs.what(version, set).takes("GEN-9");
     let (None, [Some(old), Some(new)]) = (&set.rules, &set.states) else { return Ok(Results::default()) };
     let running = [old, new].map(|state| state.running.hashes());
-    if !is_asked || old.redis.is_empty() || new.redis.is_empty() || old.hashes == new.hashes && running[0] == running[1] {
+    // If the objects stay, the other events try the changed clients. Without those, the upgrade must.
+    let is_needed = old.hashes != new.hashes || running[0] != running[1] || runs.events == [Choice::One(Event::Upgrade)];
+    if !is_asked || old.redis.is_empty() || new.redis.is_empty() || !is_needed {
         return Ok(Results::default());
     }
     let what = runs.what(version, set).of_a_path();

@@ -188,7 +188,7 @@ fn a_renamed_variant_keeps_its_data() {
     "stats"
 )]
 #[case::a_new_user(AS_COMPOSE, "sed -i s/default/shop/ compose.yaml", 1, "(REDIS_USER)")]
-#[case::a_lost_address(AS_COMPOSE, "sed -i s/@jobs/@localhost/ web/*", 0, "no longer lead there")]
+#[case::a_lost_address(AS_COMPOSE, "sed -i s/@jobs/@localhost/ web/*", 0, "warning[client-host-not-found]")]
 #[case::the_edited_value(AS_CHART, "sed -i s/first/other/ prod.yaml", 1, "--> prod.yaml:2")]
 #[ignore = "slow: an upgrade and a rollback for each case"]
 fn an_upgrade_names_the_cause(#[case] base: &str, #[case] change: &str, #[case] exit: i32, #[case] words: &str) {
@@ -204,7 +204,8 @@ fn an_upgrade_names_the_cause(#[case] base: &str, #[case] change: &str, #[case] 
 #[case::beside_another_connection("settings.yml", "queue: redis://:made-up-4711@jobs:6379\nredis: redis://other.example.org")]
 #[ignore = "slow: an upgrade and a rollback for each case"]
 fn a_lost_address_is_named(#[case] file: &str, #[case] text: &str) {
-    let base = format!("{AS_COMPOSE}; rm web/*; echo '{text}' >web/{file}");
+    // Without `depends_on`, localhost may be an unused default, and only the base shows the loss.
+    let base = format!("{AS_COMPOSE}; sed -i 's/, depends_on: .jobs.//' compose.yaml; rm web/*; echo '{text}' >web/{file}");
     gate(&base, "sed -i s/jobs/localhost/ web/*", "--event upgrade").is(0, &["service web reached Redis at jobs"]);
 }
 
