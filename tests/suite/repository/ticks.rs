@@ -37,6 +37,21 @@ fn a_stopped_redis(#[case] steps: &str, #[case] exit: i32) {
 }
 
 #[test]
+fn a_procedure_that_applies_the_unrepaired_files_is_blocked_by_their_fault() {
+    let steps = r#"Given Redis runs
+When the document's procedure is run
+"""
+kubectl apply -f "$REPOSITORY_ROOT/redis.yaml"
+kubectl rollout status -n $NAMESPACE $WORKLOAD
+kubectl wait --for=delete -n $NAMESPACE $WORKLOAD --timeout=120s
+"""
+Then Redis answers "PING" with "PONG""#;
+    let answer = system(&SINGLE.replace("--appendfsync", "--appendfsyn"), steps).run("verify own --guarantee OWN-1");
+    answer.is(1, &["error[misspelt-setting]", "blocked by [1]: OWN-1"]);
+    assert!(!answer.output.contains("[2] "), "{}", answer.output);
+}
+
+#[test]
 fn a_failed_start_is_an_error_and_the_run_goes_on_with_a_repaired_copy() {
     let repository =
         system(&SINGLE.replace("--appendfsync", "--appendfsyn"), "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"");

@@ -153,7 +153,9 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
         Runbook::within(std::env::temp_dir(), world.stage.scope_of_runbooks()).map_err(|error| Failure::broken(error.to_string()))?;
     let root = ("REPOSITORY_ROOT".to_owned(), world.stage.case.subject.config.root().display().to_string());
     let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).chain([root]).collect();
-    let output = runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string()))?;
+    let running =
+        async { runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string())) };
+    let output = unless_known_fault_returns(world, block, Box::pin(running)).await?;
     world.stage.evidence().file(&format!("{}.txt", what.replace([' ', '\''], "-")), format!("{}\n{}", block.text, output.transcript()));
     let line =
         output.failed_line.map_or_else(|| block.place.clone(), |line| crate::manifest::Place { line, column: 0, ..block.place.clone() });
@@ -198,6 +200,19 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     }
     run.poll().await?;
     Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
+}
+
+/// A block applies the user's own files, with the faults that the run has repaired or left out. It then ends with that fault as its cause.
+async fn unless_known_fault_returns<T>(world: &mut World, block: &Block, running: impl Future<Output = Step<T>>) -> Step<T> {
+    let repaired = world.stage.case.subject.starts.repaired_faults();
+    let has_known_fault = !repaired.is_empty() || !world.stage.left_out_exporters().is_empty();
+    let applies_files = block.text.split_whitespace().any(|word| word == "apply");
+    match world.stage.redis() {
+        Ok(redis) if has_known_fault && applies_files => {
+            world.stage.while_these_start(&[redis.workload], running).await.map_err(|failure| failure.with_findings(repaired))
+        }
+        _ => running.await,
+    }
 }
 
 /// Whether a script has a path in this folder of the machine. Other absolute paths, and those after `SERVICE:`, are a container's.
