@@ -155,6 +155,15 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
         assert_eq!((explanation, fix.as_ref().map(|fix| (fix.text.as_str(), fix.safe_for_existing_data))), ("It checks.", expected));
     }
 
+    #[rstest::rstest]
+    #[case("minAvailable", true)]
+    #[case("maxUnavailable", false)]
+    fn advice_knows_which_limit_a_budget_has(#[case] limit: &str, #[case] expected: bool) {
+        let budget =
+            format!("apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {{ name: a }}\nspec: {{ {limit}: 1, selector: {{}} }}");
+        assert_eq!(with_traits(&format!("{SINGLE}---\n{budget}"), |traits| traits.meets("with a budget of minAvailable")), Some(expected));
+    }
+
     /// A change must not speak of these unless its step needs them, or a condition asks for them.
     const OPTIONAL: [&str; 3] = ["the probes", "down-after-milliseconds", "cluster-node-timeout"];
 

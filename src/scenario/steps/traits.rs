@@ -79,6 +79,10 @@ impl Traits<'_> {
                 self.redis.workload.kind == "Deployment" && self.at("/spec/strategy/type").is_none_or(|kind| kind != "Recreate")
             }
             "a budget" => !role.budgets.is_empty(),
+            // An overlay may set that field too, and a budget with both kinds of limit is refused.
+            "a budget of minAvailable" => {
+                role.budgets.iter().filter_map(|key| self.set.get(key)).any(|budget| budget.at("/spec/minAvailable").is_some())
+            }
             "a policy" => !role.policies.is_empty(),
             "a password" => role.password.is_some(),
             "snapshots" => !role.server.config.saves().is_empty(),

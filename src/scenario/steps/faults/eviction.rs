@@ -53,7 +53,8 @@ async fn a_redis_is_evicted(world: &mut World) -> Step {
 
 /// Tries to evict each of the other Redis pods. The PodDisruptionBudget must refuse every attempt.
 /// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1`.
-/// Fix otherwise: Make `maxUnavailable: 1` the only limit of the `PodDisruptionBudget`.
+/// Fix with a budget of minAvailable: Raise `minAvailable` to one less than the number of pods that the budget selects.
+/// Fix otherwise: Give the budget `maxUnavailable: 1`.
 #[then("the eviction of a second Redis is refused")]
 async fn no_other_may_be_evicted(world: &mut World) -> Step {
     let target = world.stage.target().await?;
@@ -92,7 +93,8 @@ async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32)
 }
 
 /// Reads the PodDisruptionBudget's status. It must cover this many pods, and keep more than half of them.
-/// Fix: Make `maxUnavailable: 1` the only limit of the budget. It fits any number of pods.
+/// Fix with a budget of minAvailable: Raise `minAvailable` to a majority whenever you scale to {1} pods.
+/// Fix otherwise: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1`.
 #[then(expr = "the budget keeps a majority of {int} available")]
 async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
     let budgets = world.stage.redis()?.role.budgets;
