@@ -20,10 +20,13 @@ pub(super) fn is_shell(image: &ImageRef) -> bool {
     DISTRIBUTIONS.contains(&name) || SMALL.contains(&name)
 }
 
+pub(crate) fn is_busybox(image: &ImageRef) -> bool {
+    SMALL.contains(&repository(image).rsplit('/').next().unwrap_or_default())
+}
+
 /// What runs in its place. A tool that this machine lacks is missing, although the image has it.
 pub(super) fn shell(image: &ImageRef) -> Image {
-    let name = repository(image).rsplit('/').next().unwrap_or_default();
-    let programs = if SMALL.contains(&name) { applets().clone() } else { BTreeMap::new() };
+    let programs = if is_busybox(image) { applets().clone() } else { BTreeMap::new() };
     Image { programs, command: vec!["sh".into()], ..base() }
 }
 
@@ -31,8 +34,24 @@ pub(super) fn shell(image: &ImageRef) -> Image {
 pub(crate) fn applets_for<'v>(scripts: impl Iterator<Item = &'v Value>) -> &'static BTreeMap<String, PathBuf> {
     static NONE: BTreeMap<String, PathBuf> = BTreeMap::new();
     // Only Alpine's C library knows `\d`. The stand-in has a `grep` for that, which the shell of a static BusyBox would pass over.
-    let needs_own_grep = |script: String| script.contains("grep") && script.contains(r"\\d");
-    if applets().is_empty() || scripts.map(Value::to_string).any(needs_own_grep) { &NONE } else { applets() }
+    let needs_own_grep = |script: &str| script.contains("grep") && script.contains(r"\\d");
+    let needs_more = |script: String| needs_own_grep(&script) || has_missing_option(&script);
+    if applets().is_empty() || scripts.map(Value::to_string).any(needs_more) { &NONE } else { applets() }
+}
+
+/// Whether this JSON calls a tool with an option that the images have, and that Debian's build of BusyBox leaves out.
+fn has_missing_option(json: &str) -> bool {
+    const MISSING: [(&str, &str); 7] =
+        [("cp", "--preserve"), ("find", "-delete"), ("nc", "nuvz"), ("pidof", "os"), ("sort", "h"), ("tar", "--exclude"), ("wget", "T")];
+    let is_option = |word: &str, option: &str| match word.strip_prefix('-') {
+        _ if option.starts_with('-') => word.starts_with(option),
+        Some(letters) => !letters.starts_with('-') && letters.contains(|letter| option.contains(letter)),
+        None => false,
+    };
+    json.replace(r"\\\n", " ").replace(r"\n", ";").split([';', '|', '&']).any(|command| {
+        let words = command.split([' ', '"', ',', '(', '/']);
+        MISSING.iter().any(|(tool, option)| words.clone().skip_while(|word| word != tool).any(|word| is_option(word, option)))
+    })
 }
 
 /// The tools that the busybox of this machine plays; none where there is no busybox.
@@ -52,6 +71,15 @@ pub(crate) fn applets() -> &'static BTreeMap<String, PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[rstest::rstest]
+    #[case("true\nuntil nc -vz redis 6379; do sleep 1; done", true)]
+    #[case("find /data \\\n -type f -delete", true)]
+    #[case("echo PING | nc -w 1 redis 6379 | grep -v a", false)]
+    #[case("find /data\necho -delete", false)]
+    fn an_option_counts_only_for_its_tool(#[case] script: &str, #[case] expected: bool) {
+        assert_eq!(has_missing_option(&Value::from(script).to_string()), expected);
+    }
 
     #[rstest::rstest]
     #[case("busybox:1.36", true)]

@@ -116,6 +116,13 @@ fn an_alpine_tag_gets_the_shell_and_tools_of_busybox() {
 }
 
 #[test]
+fn an_option_that_debians_busybox_lacks_still_has_its_effect() {
+    let manifests = compose("redis:7.0-alpine", "command: [sh, -c, 'find /data -type f -delete; exec redis-server --appendonly yes']");
+    let steps = "Given Redis runs\nAnd clients have written keys\nWhen Redis is killed\nThen no acknowledged writes are lost";
+    verify(&manifests, steps, "").is(1, &["300 lost"]);
+}
+
+#[test]
 fn what_a_stand_in_lacks_to_start_is_a_record() {
     let repository = Repository::of(&[("compose.yaml", &compose("redis:7.0", "command: --loadmodule /usr/lib/none.so"))]);
     repository.run("verify . --event pod-deleted --format json").is(4, &["\"the stand-in for redis:7.0 lacks a module\"", "\"hinders\""]);

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     manifest::{ImageRef, Quantity, expand_within, guard::Guard},
-    targets::image::Image,
+    targets::image::{Image, shell},
 };
 use serde_json::Value;
 use std::{
@@ -113,7 +113,7 @@ pub(super) fn specification(
         memory,
         log,
     };
-    if unpacked.is_none() && reference.is_alpine() && reference.family().is_some() {
+    if unpacked.is_none() && (reference.is_alpine() && reference.family().is_some() || shell::is_busybox(&reference)) {
         alpine::adapt(&mut spec, store, pod);
     }
     Ok(spec)
