@@ -297,8 +297,9 @@ impl Changes {
                 _ if seen.has_new_doubt(old.iter().find(is_rollout)) => Turn::Unknown,
                 _ => Turn::Same,
             };
-            // Without a run of the base, nothing shows that a failing client failed before.
-            self.is_partial |= old.is_empty() && seen.connections.values().any(|works| !works);
+            if turn == Turn::Same && old.is_empty() && seen.connections.values().any(|works| !works) {
+                self.leave_out(format!("a client in {system} fails; run gate without --event to see whether it worked before"));
+            }
             let before = Some(if matches!(turn, Turn::Worse | Turn::Accepted) { keeps } else { seen.found });
             let findings = seen.findings.iter().map(|index| indices[*index]).collect();
             self.changes.push(seen.into_change(system, before, turn, findings));

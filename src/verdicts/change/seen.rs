@@ -45,6 +45,8 @@ pub(super) struct Seen {
     pub(super) untested: bool,
     /// Why the kept writes prove nothing, unless the user has accepted that.
     pub(super) doubt: Option<Doubt>,
+    /// A race that can lose writes is among its findings, if only as a prediction.
+    has_race: bool,
     /// Redis did not start at all, so no event was tried.
     pub(super) unstarted: bool,
     /// The user has accepted all that the run proved.
@@ -76,7 +78,7 @@ impl Seen {
     /// Whether its data matters, and is in doubt for a reason that the base does not have.
     pub(super) fn has_new_doubt(&self, old: Option<&Self>) -> bool {
         // A base that did not start could not show its race.
-        let is_old_race = old.is_some_and(|old| old.doubt == Some(Doubt::Race) || old.lost_race() || old.unstarted);
+        let is_old_race = old.is_some_and(|old| old.doubt == Some(Doubt::Race) || old.has_race || old.unstarted);
         !self.may_lose_data && self.doubt.is_some_and(|doubt| doubt != Doubt::Race || !is_old_race)
     }
 
@@ -84,11 +86,12 @@ impl Seen {
         self.errors.iter().chain(&self.observed).any(|id| rule_ids::RACES.contains(&id.as_str()))
     }
 
-    /// Takes from a turn what it may owe to a lucky run.
+    /// A lucky run does not count as an improvement.
     pub(super) fn without_luck(&self, turn: Turn, old: Option<&Self>) -> Turn {
+        let is_lucky = self.doubt == Some(Doubt::Race) && !self.may_lose_data;
         match turn {
             Turn::Same | Turn::Better | Turn::New if self.has_new_doubt(old) => Turn::Unknown,
-            Turn::Better if self.doubt == Some(Doubt::Race) && old.is_some_and(Self::lost_race) && !self.may_lose_data => Turn::AsBad,
+            Turn::Better if is_lucky && old.is_some_and(Self::lost_race) => Turn::AsBad,
             _ => turn,
         }
     }
@@ -194,6 +197,7 @@ pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
                 accepted: proven().next().is_some() && proven().all(|finding| finding.accepted.is_some()) && errors().next().is_none(),
                 may_lose_data: result.details.purpose.as_ref().is_some_and(|its| (its.kind, its.origin) == (Use::Cache, Origin::Stated)),
                 doubt,
+                has_race: own().any(|finding| rule_ids::RACES.contains(&finding.id.as_str())),
                 connections,
                 workers: result.details.workers.iter().map(|one| (one.workload.clone(), one.listens.verdict())).collect(),
                 findings,
