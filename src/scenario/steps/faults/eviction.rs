@@ -93,8 +93,9 @@ async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32)
 }
 
 /// Reads the PodDisruptionBudget's status. It must cover this many pods, and keep more than half of them.
-/// Fix with a budget of minAvailable: Raise `minAvailable` to a majority whenever you scale to {1} pods.
-/// Fix otherwise: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1`.
+/// Fix with a budget of minAvailable: Raise `minAvailable` to a majority when you scale to {1} pods, and lower it when you scale down.
+/// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `maxUnavailable: 1`.
+/// Fix otherwise: Give the budget `maxUnavailable: 1`.
 #[then(expr = "the budget keeps a majority of {int} available")]
 async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
     let budgets = world.stage.redis()?.role.budgets;
