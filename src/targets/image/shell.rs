@@ -13,6 +13,9 @@ use std::{
 const DISTRIBUTIONS: [&str; 9] =
     ["bash", "debian", "ubuntu", "minideb", "os-shell", "bitnami-shell", "fedora", "rockylinux", "ubi-minimal"];
 const SMALL: [&str; 2] = ["alpine", "busybox"];
+/// The images have these options, and Debian's build of BusyBox leaves them out. Each is a long option, or the letters of short ones.
+const MISSING_OPTIONS: [(&str, &str); 7] =
+    [("cp", "--preserve"), ("find", "-delete"), ("nc", "nuvz"), ("pidof", "os"), ("sort", "h"), ("tar", "--exclude"), ("wget", "T")];
 
 /// Whether an image is only a shell with its tools.
 pub(super) fn is_shell(image: &ImageRef) -> bool {
@@ -31,27 +34,43 @@ pub(super) fn shell(image: &ImageRef) -> Image {
 }
 
 /// The tools of BusyBox for a pod of Alpine, given its spec and the data of the ConfigMaps beside it.
-pub(crate) fn applets_for<'v>(scripts: impl Iterator<Item = &'v Value>) -> &'static BTreeMap<String, PathBuf> {
+pub(crate) fn applets_for<'v>(mut scripts: impl Iterator<Item = &'v Value>) -> &'static BTreeMap<String, PathBuf> {
     static NONE: BTreeMap<String, PathBuf> = BTreeMap::new();
-    // Only Alpine's C library knows `\d`. The stand-in has a `grep` for that, which the shell of a static BusyBox would pass over.
-    let needs_own_grep = |script: &str| script.contains("grep") && script.contains(r"\\d");
-    let needs_more = |script: String| needs_own_grep(&script) || has_missing_option(&script);
-    if applets().is_empty() || scripts.map(Value::to_string).any(needs_more) { &NONE } else { applets() }
+    if applets().is_empty() || scripts.any(needs_other_tools) { &NONE } else { applets() }
 }
 
-/// Whether this JSON calls a tool with an option that the images have, and that Debian's build of BusyBox leaves out.
-fn has_missing_option(json: &str) -> bool {
-    const MISSING: [(&str, &str); 7] =
-        [("cp", "--preserve"), ("find", "-delete"), ("nc", "nuvz"), ("pidof", "os"), ("sort", "h"), ("tar", "--exclude"), ("wget", "T")];
-    let is_option = |word: &str, option: &str| match word.strip_prefix('-') {
+fn needs_other_tools(script: &Value) -> bool {
+    let json = script.to_string();
+    // Only Alpine's C library knows `\d`. The stand-in has a `grep` for that, which the shell of a static BusyBox would pass over.
+    let needs_own_grep = json.contains("grep") && json.contains(r"\\d");
+    needs_own_grep || json.replace(r"\\\n", " ").replace(r"\n", ";").split([';', '|', '&']).any(has_missing_option)
+}
+
+fn has_missing_option(command: &str) -> bool {
+    for (tool, option) in MISSING_OPTIONS {
+        let mut arguments = command.split([' ', '"', ',', '(', '/']).skip_while(|word| *word != tool);
+        if arguments.any(|word| is_option(word, option)) {
+            return true;
+        }
+    }
+    false
+}
+
+fn is_option(word: &str, option: &str) -> bool {
+    match word.strip_prefix('-') {
         _ if option.starts_with('-') => word.starts_with(option),
         Some(letters) => !letters.starts_with('-') && letters.contains(|letter| option.contains(letter)),
         None => false,
-    };
-    json.replace(r"\\\n", " ").replace(r"\n", ";").split([';', '|', '&']).any(|command| {
-        let words = command.split([' ', '"', ',', '(', '/']);
-        MISSING.iter().any(|(tool, option)| words.clone().skip_while(|word| word != tool).any(|word| is_option(word, option)))
-    })
+    }
+}
+
+/// Whether a tool of BusyBox stays for a script that needs those of this machine: it is complete, and the machine has none of its name.
+pub(crate) fn fills_a_gap(tool: &str) -> bool {
+    MISSING_OPTIONS.iter().all(|(incomplete, _)| *incomplete != tool) && !is_on_machine(tool)
+}
+
+pub(crate) fn is_on_machine(tool: &str) -> bool {
+    ["/usr/bin", "/bin", "/usr/sbin", "/sbin"].iter().any(|folder| Path::new(folder).join(tool).is_file())
 }
 
 /// The tools that the busybox of this machine plays; none where there is no busybox.
@@ -78,7 +97,7 @@ mod tests {
     #[case("echo PING | nc -w 1 redis 6379 | grep -v a", false)]
     #[case("find /data\necho -delete", false)]
     fn an_option_counts_only_for_its_tool(#[case] script: &str, #[case] expected: bool) {
-        assert_eq!(has_missing_option(&Value::from(script).to_string()), expected);
+        assert_eq!(needs_other_tools(&Value::from(script)), expected);
     }
 
     #[rstest::rstest]

@@ -11,9 +11,8 @@ use crate::{
         roles::{Command, Script},
     },
     rules::push_new,
-    targets::image::shell,
+    targets::image::shell::{self, is_on_machine},
 };
-use std::path::Path;
 
 /// Tools that do the same in GNU and BusyBox, each with the letters of the options for which that holds.
 const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh cp:LRafprv cut:cdf date:u dirname: expr: false: \
@@ -92,7 +91,7 @@ fn differs_from_alpine(command: &Command, is_applet: impl Fn(&str) -> bool) -> b
         "grep" => !is_portable(command),
         tool if is_applet(tool) || mentions_redis(tool) => false,
         tool if ONLY_IN_ASH.contains(&tool) => !is_applet("sh"),
-        tool => is_on_machine(tool) && !is_portable(command),
+        tool => (is_on_machine(tool) || shell::applets().contains_key(tool)) && !is_portable(command),
     }
 }
 
@@ -102,10 +101,6 @@ fn is_in_debian(tool: &str) -> bool {
 
 fn portable_options(tool: &str) -> Option<&'static str> {
     PORTABLE.split(' ').find_map(|row| row.strip_prefix(tool)?.strip_prefix(':'))
-}
-
-fn is_on_machine(tool: &str) -> bool {
-    ["/usr/bin", "/bin", "/usr/sbin", "/sbin"].iter().any(|folder| Path::new(folder).join(tool).is_file())
 }
 
 fn is_portable(command: &Command) -> bool {

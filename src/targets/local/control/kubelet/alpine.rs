@@ -13,7 +13,7 @@ pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value) {
     let files = store.list("ConfigMap", Some(text(pod, "/metadata/namespace")));
     let applets = shell::applets_for(files.iter().map(|files| &files["data"]).chain([&pod["spec"]]));
     let Some(busybox) = applets.get("sh") else {
-        spec.root.programs.retain(|name, program| shell::applets().get(name) != Some(&*program));
+        spec.root.programs.retain(|name, program| shell::applets().get(name) != Some(&*program) || shell::fills_a_gap(name));
         return exec_last_command(&mut spec.command);
     };
     for (name, program) in applets {

@@ -113,7 +113,8 @@ pub(super) fn specification(
         memory,
         log,
     };
-    if unpacked.is_none() && (reference.is_alpine() && reference.family().is_some() || shell::is_busybox(&reference)) {
+    let runs_on_busybox = reference.is_alpine() && reference.family().is_some() || shell::is_busybox(&reference);
+    if unpacked.is_none() && runs_on_busybox {
         alpine::adapt(&mut spec, store, pod);
     }
     Ok(spec)
