@@ -160,6 +160,16 @@ impl Starts {
         repairs.all[..repairs.adopted].iter().map(|repair| repair.finding.clone()).collect()
     }
 
+    /// Those of them that made an earlier start crash in this way.
+    pub(crate) fn repaired_faults_behind(&self, crash: &Cause) -> Vec<Finding> {
+        let mut faults = self.repaired_faults();
+        let tries = self.tries.borrow();
+        let is_alike = |start: &&FailedStart| start.cause.as_ref().is_some_and(|cause| cause.text == crash.text);
+        let causes = tries.values().flat_map(|tries| &tries.failed).filter(is_alike).flat_map(|start| &start.findings);
+        faults.retain(|fault| causes.clone().any(|cause| cause.has_cause_of(fault)));
+        faults
+    }
+
     /// The line in the user's files, for one of this round's copy.
     pub(crate) fn original_place(&self, place: Place) -> Place {
         let repairs = lock(&self.repairs);

@@ -204,15 +204,16 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
 
 /// A block applies the user's own files, with the faults that the run has repaired or left out. It then ends with that fault as its cause.
 async fn unless_known_fault_returns<T>(world: &mut World, block: &Block, running: impl Future<Output = Step<T>>) -> Step<T> {
-    let repaired = world.stage.case.subject.starts.repaired_faults();
-    let has_known_fault = !repaired.is_empty() || !world.stage.left_out_exporters().is_empty();
+    let stage = &mut world.stage;
+    let has_known_fault = !stage.case.subject.starts.repaired_faults().is_empty() || !stage.left_out_exporters().is_empty();
+    // Other procedures may let Redis crash for a while.
     let applies_files = block.text.split_whitespace().any(|word| word == "apply");
-    match world.stage.redis() {
-        Ok(redis) if has_known_fault && applies_files => {
-            world.stage.while_these_start(&[redis.workload], running).await.map_err(|failure| failure.with_findings(repaired))
-        }
-        _ => running.await,
-    }
+    let Some(redis) = stage.redis().ok().filter(|_| has_known_fault && applies_files) else { return running.await };
+    let ended = stage.while_these_start(&[redis.workload], running).await;
+    ended.map_err(|failure| {
+        let faults = failure.cause().map(|crash| stage.case.subject.starts.repaired_faults_behind(crash));
+        failure.with_findings(faults.unwrap_or_default())
+    })
 }
 
 /// Whether a script has a path in this folder of the machine. Other absolute paths, and those after `SERVICE:`, are a container's.
