@@ -90,8 +90,10 @@ impl Seen {
     pub(super) fn without_luck(&self, turn: Turn, old: Option<&Self>) -> Turn {
         let is_lucky = self.doubt == Some(Doubt::Race) && !self.may_lose_data;
         match turn {
-            Turn::Same | Turn::Better | Turn::New if self.has_new_doubt(old) => Turn::Unknown,
             Turn::Better if is_lucky && old.is_some_and(Self::lost_race) => Turn::AsBad,
+            // An unlucky run would be no worse than that.
+            Turn::Better if old.is_some_and(|old| old.found == Found::Fate(survival::Fate::Loses)) => turn,
+            Turn::Same | Turn::Better | Turn::New if self.has_new_doubt(old) => Turn::Unknown,
             _ => turn,
         }
     }

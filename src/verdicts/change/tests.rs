@@ -161,7 +161,7 @@ fn a_lucky_run_passes_no_new_race(#[case] is_old: bool, #[case] exit: Exit) {
 
 #[rstest]
 #[case::a_new_redis(None, Turn::Unknown)]
-#[case::after_another_fault(Some("data-on-no-volume"), Turn::Unknown)]
+#[case::after_another_fault(Some("data-on-no-volume"), Turn::Better)]
 #[case::after_the_same_race(Some("pods-overlap"), Turn::AsBad)]
 fn a_lucky_run_is_no_improvement(#[case] old_error: Option<&str>, #[case] turn: Turn) {
     let old = old_error.map(|id| Survival::sample(Event::Rollout, Fate::Loses, None).with(id, Severity::Error, "It is lost."));
