@@ -59,7 +59,7 @@ printf 'aof: \"no\"\\nfolder: first\\n' >values.yaml; sed s/no/yes/ values.yaml 
 const AS_COMPOSE: &str = "rm -r k8s; mv compose.txt compose.yaml; config s/k8s/compose.yaml/
 mkdir web; printf 'redis:\\n  url: redis://:made-up-4711@jobs:6379/0\\n' >web/settings.yml";
 const WITH_FOLDER: &str = r#"mkdir seeds; echo open >seeds/a.json; append @JOB-2 'Rule: Seeds' 'Scenario: they are read' \
-'When the command "grep -rh e seeds" is run on this machine' 'Then the answer is "open"'"#;
+'When the command "redis-cli -u $REDIS_URL ping >/dev/null 2>&1 && grep -rh e seeds" is run on this machine' 'Then the answer is "open"'"#;
 
 fn commit(repository: &Repository, script: &str) {
     repository.shell(&format!("{EDITORS}{script}")).passes();
