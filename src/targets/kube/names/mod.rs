@@ -258,11 +258,13 @@ impl Known {
     /// A text with the namespace of each `.<namespace>.svc` translated; `None` where that changes nothing.
     fn hosts(&self, way: Way, text: &str) -> Option<String> {
         let (mut new, mut copied, mut at) = (String::new(), 0, 0);
-        while let Some(dot) = text[at..].find('.') {
-            let start = at + dot + 1;
+        while let Some(offset) = text[at..].find(is_of_label) {
+            let start = at + offset;
             let end = text.len() - text[start..].trim_start_matches(is_of_label).len();
             at = end;
-            let is_host = text[end..].strip_prefix(SERVICE).is_some_and(|rest| !rest.starts_with(is_of_label));
+            let Some(rest) = text[end..].strip_prefix(SERVICE).filter(|rest| !rest.starts_with(is_of_label)) else { continue };
+            // A script may keep the domain in a variable, and put the Service before it later.
+            let is_host = text[..start].ends_with('.') || rest.starts_with(".cluster.");
             let name = self.name(way, NAMESPACE, &text[start..end]).filter(|name| is_host && *name != text[start..end]);
             let Some(name) = name else { continue };
             new.push_str(&text[copied..start]);

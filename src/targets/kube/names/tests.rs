@@ -194,6 +194,8 @@ fn a_client_reaches_what_the_manifests_call_by_a_host(#[case] host: &str, #[case
 #[case("redis.mcp", "redis.mcp")]
 #[case("redis.mcp:6379", "redis.mcp:6379")]
 #[case("mcp.svc", "mcp.svc")]
+#[case("DOMAIN=mcp.svc.cluster.local", "DOMAIN=mcp-121f-7.svc.cluster.local")]
+#[case("DOMAIN=xmcp.svc.cluster.local", "DOMAIN=xmcp.svc.cluster.local")]
 #[case("redis.xmcp.svc", "redis.xmcp.svc")]
 #[case("redis.mcp-tools.svc", "redis.mcp-tools.svc")]
 #[case("redis.mcp.svc2", "redis.mcp.svc2")]
