@@ -31,7 +31,7 @@ async fn two(scene: &Scene) -> Result<(String, String)> {
 
 /// Whether a new connection through the Service is left without an answer; one that is refused is none of that.
 async fn hangs(scene: &Scene, from: &str) -> Result<bool> {
-    let output = scene.exec(&of(from, "redis"), &["timeout", "1", "redis-cli", "-h", "redis", "ping"], &[]).await?;
+    let output = scene.exec(&of(from, "redis"), &["/usr/bin/timeout", "1", "redis-cli", "-h", "redis", "ping"], &[]).await?;
     match output.code {
         124 => Ok(true),
         0 => Ok(false),

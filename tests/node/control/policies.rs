@@ -91,7 +91,7 @@ async fn heard(scene: &Scene, asked: &[&str]) -> Result<BTreeSet<String>> {
             Some(pod) => pod["status"]["podIP"].as_str().context("an address")?.to_owned(),
             None => to.to_owned(),
         };
-        let command = ["timeout", SILENCE, "redis-cli", "-h", &address, "-p", port, "ping"];
+        let command = ["/usr/bin/timeout", SILENCE, "redis-cli", "-h", &address, "-p", port, "ping"];
         let output = scene.exec(&container(from), &command, &[]).await?;
         match output.code {
             0 => Ok(Some((*ask).to_owned())),
@@ -300,7 +300,7 @@ async fn a_pod_is_isolated_before_it_can_send_anything() -> Result<()> {
     let scene = Scene::new().await?;
     running(&scene, &["a"]).await?;
     let address = address(&scene, "a").await?;
-    let ask = format!("timeout {SILENCE} redis-cli -h {address} ping || echo silence");
+    let ask = format!("/usr/bin/timeout {SILENCE} redis-cli -h {address} ping || echo silence");
     let hasty =
         json!({ "restartPolicy": "Never", "containers": [{ "name": "redis", "image": "redis:7-alpine", "command": ["sh", "-c", ask] }] });
     // So many at once that rules which came beside them would come too late for some.
