@@ -47,6 +47,8 @@ pub(super) struct Seen {
     pub(super) doubt: Option<Doubt>,
     /// A race that can lose writes is among its findings, if only as a prediction.
     has_race: bool,
+    /// No write from before the event was kept.
+    lost_everything: bool,
     /// Redis did not start at all, so no event was tried.
     pub(super) unstarted: bool,
     /// The user has accepted all that the run proved.
@@ -92,7 +94,7 @@ impl Seen {
         match turn {
             Turn::Better if is_lucky && old.is_some_and(Self::lost_race) => Turn::AsBad,
             // An unlucky run would be no worse than that.
-            Turn::Better if old.is_some_and(|old| old.found == Found::Fate(survival::Fate::Loses)) => turn,
+            Turn::Better if old.is_some_and(|old| old.lost_everything) => turn,
             Turn::Same | Turn::Better | Turn::New if self.has_new_doubt(old) => Turn::Unknown,
             _ => turn,
         }
@@ -199,6 +201,7 @@ pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
                 accepted: proven().next().is_some() && proven().all(|finding| finding.accepted.is_some()) && errors().next().is_none(),
                 may_lose_data: result.details.purpose.as_ref().is_some_and(|its| (its.kind, its.origin) == (Use::Cache, Origin::Stated)),
                 doubt,
+                lost_everything: result.lost > 0 && result.lost >= result.acknowledged,
                 has_race: own().any(|finding| rule_ids::RACES.contains(&finding.id.as_str())),
                 connections,
                 workers: result.details.workers.iter().map(|one| (one.workload.clone(), one.listens.verdict())).collect(),

@@ -170,15 +170,17 @@ fn a_lucky_run_is_no_improvement(#[case] old_error: Option<&str>, #[case] turn: 
     assert_eq!(compared(&Verdict::of_events(old), &Verdict::of_events([lucky])).changes[0].turn, turn);
 }
 
-#[test]
-fn an_old_race_does_not_block_the_repair_of_another_fault() {
-    let old = Survival::sample(Event::Rollout, Fate::Loses, None).with("pods-overlap", Severity::Warning, "It may happen.");
-    let mut old = old.with("data-on-no-volume", Severity::Error, "It is lost.");
+#[rstest]
+#[case::an_old_race("pods-overlap", Turn::Better)]
+#[case::a_new_race("appendfsync-no", Turn::Unknown)]
+fn only_a_new_race_blocks_the_repair_of_a_small_loss(#[case] predicted: &str, #[case] turn: Turn) {
+    let old = Survival { lost: 1, ..Survival::sample(Event::Rollout, Fate::Loses, None) };
+    let mut old = old.with(predicted, Severity::Warning, "It may happen.").with("snapshot-only", Severity::Error, "It is lost.");
     old.details.findings[0].basis = crate::verdicts::finding::Basis::Predicted;
     old.details.findings[0].events = vec![Event::Rollout];
     let mut lucky = Survival::sample(Event::Rollout, Fate::Keeps, None);
     lucky.details.doubt = Some(crate::verdicts::doubt::Doubt::Race);
-    assert_eq!(compared(&Verdict::of_events([old]), &Verdict::of_events([lucky])).changes[0].turn, Turn::Better);
+    assert_eq!(compared(&Verdict::of_events([old]), &Verdict::of_events([lucky])).changes[0].turn, turn);
 }
 
 #[rstest]
