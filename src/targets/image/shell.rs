@@ -1,8 +1,10 @@
 //! Images that are used for their shell: the shell of this machine runs in their place, and a busybox where the image is made of one.
 
 use super::{Image, base, reference::repository};
-use crate::manifest::ImageRef;
-use serde_json::Value;
+use crate::manifest::{
+    Container, ImageRef, Index,
+    roles::{Command, Script},
+};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -33,22 +35,23 @@ pub(super) fn shell(image: &ImageRef) -> Image {
     Image { programs, command: vec!["sh".into()], ..base() }
 }
 
-/// The tools of BusyBox for a pod of Alpine, given its spec and the data of the ConfigMaps beside it.
-pub(crate) fn applets_for<'v>(mut scripts: impl Iterator<Item = &'v Value>) -> &'static BTreeMap<String, PathBuf> {
+/// The tools of BusyBox for a container of Alpine; none if one of its commands would not work with them.
+pub(crate) fn applets_for(set: &Index<'_>, container: &Container<'_>) -> &'static BTreeMap<String, PathBuf> {
     static NONE: BTreeMap<String, PathBuf> = BTreeMap::new();
-    if applets().is_empty() || scripts.any(needs_other_tools) { &NONE } else { applets() }
+    if applets().is_empty() || needs_other_tools(&Script::possible_commands(set, container)) { &NONE } else { applets() }
 }
 
-fn needs_other_tools(script: &Value) -> bool {
-    let json = script.to_string();
+/// It also searches arguments and input, which `trap`, `xargs` or a shell may run. One match too many only gives a record.
+fn needs_other_tools(commands: &[Command]) -> bool {
+    let text = commands.iter().flat_map(Command::lines).collect::<Vec<_>>().join("\n").replace("\\\n", " ");
     // Only Alpine's C library knows `\d`. The stand-in has a `grep` for that, which the shell of a static BusyBox would pass over.
-    let needs_own_grep = json.contains("grep") && json.contains(r"\\d");
-    needs_own_grep || json.replace(r"\\\n", " ").replace(r"\n", ";").split([';', '|', '&']).any(has_missing_option)
+    let needs_own_grep = text.contains("grep") && text.contains(r"\d");
+    needs_own_grep || text.split(['\n', ';', '|', '&']).any(has_missing_option)
 }
 
 fn has_missing_option(command: &str) -> bool {
     for (tool, option) in MISSING_OPTIONS {
-        let mut arguments = command.split([' ', '"', ',', '(', '/']).skip_while(|word| *word != tool);
+        let mut arguments = command.split([' ', '\t', '"', '\'', '=', '(', '/']).skip_while(|word| *word != tool);
         if arguments.any(|word| is_option(word, option)) {
             return true;
         }
@@ -90,14 +93,42 @@ pub(crate) fn applets() -> &'static BTreeMap<String, PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::manifest::{ManifestSet, Object, Place, Workload};
+    use serde_json::json;
 
     #[rstest::rstest]
     #[case("true\nuntil nc -vz redis 6379; do sleep 1; done", true)]
     #[case("find /data \\\n -type f -delete", true)]
     #[case("echo PING | nc -w 1 redis 6379 | grep -v a", false)]
     #[case("find /data\necho -delete", false)]
+    #[case("# nc -z redis\necho then nc -z redis", false)]
+    #[case("ls | xargs /bin/cp --preserve=mode -t a", true)]
+    #[case(r#"a="$(hostname | grep -E '^redis-\d')""#, true)]
+    #[case("check='nc -z'; $check redis 6379", true)]
+    #[case("eval 'find /data -delete'", true)]
+    #[case("trap 'sync;find /data -delete' TERM", true)]
+    #[case("sh <<EOF\nfind /data -delete\nEOF", true)]
+    #[case("if a; then C='find /data -delete'; else C=true; fi; $C", true)]
+    #[case(r#"m() { egrep "$1"; }; m 'redis-\d'"#, true)]
+    #[case("R=$(echo PING | nc -w 1 redis 6379 | grep -v a)", false)]
     fn an_option_counts_only_for_its_tool(#[case] script: &str, #[case] expected: bool) {
-        assert_eq!(needs_other_tools(&Value::from(script)), expected);
+        let commands = crate::manifest::roles::commands_of(&["sh", "-c", script].map(Into::into));
+        assert_eq!(needs_other_tools(&commands), expected);
+    }
+
+    #[rstest::rstest]
+    #[case("scripts", true)]
+    #[case("others", false)]
+    fn a_script_counts_if_an_init_container_could_copy_it(#[case] mounted: &str, #[case] expected: bool) {
+        let files = json!({"kind": "ConfigMap", "metadata": {"name": "scripts"}, "data": {"start": "find /data -delete"}});
+        let pod = json!({"kind": "Pod", "metadata": {"name": "redis"}, "spec": {
+            "volumes": [{"name": "files", "configMap": {"name": mounted}}],
+            "initContainers": [{"name": "copy", "volumeMounts": [{"name": "files", "mountPath": "/files"}]}],
+            "containers": [{"name": "redis"}],
+        }});
+        let set = ManifestSet { objects: [files, pod].map(|json| Object::made(json, Place::default())).into(), remarks: Vec::new() };
+        let redis = Workload::of(&set.objects[1]).and_then(|pod| pod.containers().last()).expect("a container");
+        assert_eq!(needs_other_tools(&Script::possible_commands(&Index::of(&set), &redis)), expected);
     }
 
     #[rstest::rstest]

@@ -110,7 +110,7 @@ fn a_tool_that_alpine_lacks_is_named(#[case] script: &str, #[case] exit: i32, #[
 
 #[test]
 fn an_alpine_tag_gets_the_shell_and_tools_of_busybox() {
-    let script = "let a=1 && sed --help 2>&1 | grep -q BusyBox && exec redis-server";
+    let script = "echo no nc -z here && let a=1 && sed --help 2>&1 | grep -q BusyBox && exec redis-server";
     let manifests = compose("redis:7.0-alpine", &format!("command: [sh, -c, '{script}']"));
     verify(&manifests, &format!("Given Redis runs\n{PING}"), "").is(0, &["OWN-1"]);
 }
@@ -120,6 +120,13 @@ fn an_option_that_debians_busybox_lacks_still_has_its_effect() {
     let manifests = compose("redis:7.0-alpine", "command: [sh, -c, 'find /data -type f -delete; exec redis-server --appendonly yes']");
     let steps = "Given Redis runs\nAnd clients have written keys\nWhen Redis is killed\nThen no acknowledged writes are lost";
     verify(&manifests, steps, "").is(1, &["300 lost"]);
+}
+
+#[test]
+fn a_volume_that_the_image_may_lack_is_named() {
+    let pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\n\
+        spec: {containers: [{name: redis, image: 'redis:8.2.1', securityContext: {readOnlyRootFilesystem: true}}]}";
+    verify(pod, &format!("Given Redis runs\n{PING}"), "").is(0, &["the volume of the image"]);
 }
 
 #[test]

@@ -48,6 +48,18 @@ impl<'s> Script<'s> {
         commands
     }
 
+    /// The same, with all that an init container could prepare for it, and each mounted file read as a script.
+    pub(crate) fn possible_commands(set: &Index<'_>, last: &Container<'s>) -> Vec<Command> {
+        let mut commands = Vec::new();
+        for container in last.workload.containers().filter(|container| container.init).chain([last.clone()]) {
+            commands.extend(Self::all_commands(set, &container));
+            for file in mounted::files(set, &container) {
+                commands.extend(super::commands_of(&["sh", "-c", &file.content].map(Into::into)));
+            }
+        }
+        commands
+    }
+
     fn read(set: &Index<'_>, links: &ServiceLinks<'_>, container: &Container<'s>, written: &mut Written) -> Self {
         let guard = Guard::default();
         let environment = environment::variables_within(&guard, set, container);

@@ -36,7 +36,7 @@ const FINDS_TOOLS: [&str; 6] = ["apk", "apt", "apt-get", "command", "type", "whi
 pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server: bool) -> Option<Assumption> {
     let image = container.image();
     let written = text(container.json, "/image");
-    let is_shell = ["library/alpine", "library/busybox"].contains(&image.repository.as_str());
+    let is_shell = shell::is_busybox(&image);
     if !image.is_official() && !is_shell {
         return None;
     }
@@ -45,9 +45,7 @@ pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server:
         let text = format!("{written} has no {tool}, and its stand-in has; do without it, or run with access to the registry");
         return Some(Assumption::new(Kind::StandIn, Effect::Decides, written, text));
     }
-    let object = container.workload.object;
-    let files = set.of_kind("ConfigMap").filter(|files| files.namespace() == object.namespace());
-    let applets = shell::applets_for(files.map(|files| &files.json["data"]).chain([&object.json["spec"]]));
+    let applets = shell::applets_for(&index, container);
     let needs_busybox = is_shell || image.is_alpine();
     let mut tools = Vec::new();
     for command in Script::all_commands(&index, container) {

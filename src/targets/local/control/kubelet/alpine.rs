@@ -5,13 +5,19 @@ use super::super::{
     json::text,
     store::Store,
 };
-use crate::{base::products, targets::image::shell};
+use crate::{
+    base::products,
+    manifest::{Index, ManifestSet, Object, Place, Workload},
+    targets::image::shell,
+};
 use serde_json::Value;
-use std::path::Path;
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
-pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value) {
-    let files = store.list("ConfigMap", Some(text(pod, "/metadata/namespace")));
-    let applets = shell::applets_for(files.iter().map(|files| &files["data"]).chain([&pod["spec"]]));
+pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value, container: &Value) {
+    let applets = applets_of(store, pod, container).unwrap_or_else(shell::applets);
     let Some(busybox) = applets.get("sh") else {
         spec.root.programs.retain(|name, program| shell::applets().get(name) != Some(&*program) || shell::fills_a_gap(name));
         return exec_last_command(&mut spec.command);
@@ -22,6 +28,15 @@ pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value) {
         }
     }
     spec.mounts.push(Mount { source: busybox.clone(), target: "/bin/sh".into(), read_only: true });
+}
+
+fn applets_of(store: &Store, pod: &Value, container: &Value) -> Option<&'static BTreeMap<String, PathBuf>> {
+    let files = ["ConfigMap", "Secret"].map(|kind| store.list(kind, Some(text(pod, "/metadata/namespace")))).concat();
+    let objects = files.iter().map(|file| &**file).chain([pod]).map(|json| Object::made(json.clone(), Place::default())).collect();
+    let set = ManifestSet { objects, remarks: Vec::new() };
+    let workload = Workload::of(set.objects.last()?)?;
+    let container = workload.containers().find(|other| other.json["name"] == container["name"])?;
+    Some(shell::applets_for(&Index::of(&set), &container))
 }
 
 /// BusyBox's shell becomes the last command of `sh -c`, unless a line break follows it or a trap is set. Debian's shell never does.

@@ -115,7 +115,7 @@ pub(super) fn specification(
     };
     let runs_on_busybox = reference.is_alpine() && reference.family().is_some() || shell::is_busybox(&reference);
     if unpacked.is_none() && runs_on_busybox {
-        alpine::adapt(&mut spec, store, pod);
+        alpine::adapt(&mut spec, store, pod, container);
     }
     Ok(spec)
 }
