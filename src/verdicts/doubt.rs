@@ -10,13 +10,15 @@ pub(crate) enum Doubt {
     Race,
     /// The scenario ran again, and an earlier attempt may have lost writes.
     UnreadAttempt,
+    /// The scenario ran again, and an earlier attempt lost writes before it reached a check that may forbid that.
+    UnjudgedLoss,
 }
 
 impl Doubt {
     pub(super) fn remedy(self) -> &'static str {
         match self {
             Self::Race => "Fix the warning about the race.",
-            Self::UnreadAttempt => "Run it again on a less busy machine.",
+            Self::UnreadAttempt | Self::UnjudgedLoss => "Run it again on a less busy machine.",
         }
     }
 }
@@ -26,6 +28,7 @@ impl fmt::Display for Doubt {
         f.write_str(match self {
             Self::Race => "a race can lose writes in another run",
             Self::UnreadAttempt => "the writes of the first attempt could not be read back",
+            Self::UnjudgedLoss => "the first attempt lost writes and did not reach all checks",
         })
     }
 }

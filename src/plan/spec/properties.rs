@@ -53,6 +53,8 @@ pub(crate) enum Property {
     SendsHttpRequest,
     /// It leaves answers for the checks that follow.
     SendsRequest,
+    /// The run knows each of its writes, and can read them back.
+    RecordsWrites,
 
     /// Its last argument may say how long it takes.
     Lasts,
@@ -71,6 +73,8 @@ pub(crate) enum Property {
     ChecksWrites,
     /// It waits until clients can write again.
     ChecksRecovery,
+    /// It is a check that no lost write can fail.
+    IgnoresData,
     /// It fails if this check of a setting or a field does, which `mutate` brings about. `{}` is its first argument.
     Implies(&'static str),
 }

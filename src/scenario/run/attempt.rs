@@ -32,7 +32,7 @@ pub(super) struct Attempt {
 struct Earlier {
     /// The result of an attempt that lost writes.
     loss: Option<Box<ScenarioResult>>,
-    has_unread_writes: bool,
+    doubt: Option<Doubt>,
     /// What the attempts that were only late have observed.
     warnings: Vec<Finding>,
 }
@@ -70,7 +70,9 @@ impl Attempt {
                     Writes::Lost(loss) if !message.contains(loss.as_str()) => format!("{message}; {loss}"),
                     _ => message,
                 });
-                next.earlier.has_unread_writes = writes == Writes::Unread;
+                if let Writes::Unknown(doubt) = writes {
+                    next.earlier.doubt = Some(doubt);
+                }
             }
             Retry::Alone { message, .. } => {
                 next.reason = Some(format!("beside other scenarios, {message}; it ran again alone"));
@@ -106,8 +108,8 @@ impl Attempt {
             }
             *result = ScenarioResult { retried: result.retried.take(), ..*earlier };
         }
-        if self.earlier.has_unread_writes && result.outcome == Outcome::Passed {
-            doubt_writes(result);
+        if let Some(doubt) = self.earlier.doubt.filter(|_| result.outcome == Outcome::Passed) {
+            doubt_writes(result, doubt);
         }
         let findings = result.survival.as_mut().map_or(&mut result.findings, |event| &mut event.details.findings);
         for warning in &self.earlier.warnings {
@@ -133,8 +135,7 @@ impl Attempt {
 }
 
 /// Limits a pass that follows an attempt whose writes are unknown.
-fn doubt_writes(result: &mut ScenarioResult) {
-    let doubt = Doubt::UnreadAttempt;
+fn doubt_writes(result: &mut ScenarioResult, doubt: Doubt) {
     let record = Assumption::new(Kind::Repeated, Effect::Narrows, "Redis in the first attempt", doubt.to_string());
     match &mut result.survival {
         Some(event) => event.details.doubt = Some(doubt),
@@ -246,7 +247,8 @@ mod tests {
 
     #[test]
     fn a_repetition_after_unread_writes_holds_in_part_and_meets_no_requirement() {
-        let attempt = Attempt::first(0).next(Retry::WithFewerJobs { message: String::new(), writes: Writes::Unread }, &without_verdict());
+        let attempt = Attempt::first(0)
+            .next(Retry::WithFewerJobs { message: String::new(), writes: Writes::Unknown(Doubt::UnreadAttempt) }, &without_verdict());
         let mut scenario = ScenarioResult { survival: None, ..result(Fate::Keeps, 700) };
         attempt.keep_what_was_seen_earlier(&mut scenario);
         assert_eq!(scenario.not_asked().count(), 1);

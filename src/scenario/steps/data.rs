@@ -308,12 +308,14 @@ fn nothing_written() -> Failure {
     Failure::broken("no write was acknowledged, so nothing was tested; add: Given clients have written keys")
 }
 
+declare!(clients_have_written: RecordsWrites);
 /// Makes 300 writes to each master and records them. Streams get a consumer group and pending entries.
 #[given(expr = "clients have written {data}")]
 async fn clients_have_written(world: &mut World, data: words::Data) -> Step {
     if world.engine.impossible.is_some() { Ok(()) } else { write_data(world, data.0).await }
 }
 
+declare!(clients_keep_writing: RecordsWrites);
 /// Makes 200 writes per second until a step reads them back. The clients connect by the Service, the Sentinels or the cluster.
 #[given(expr = "clients keep writing {data}")]
 async fn clients_keep_writing(world: &mut World, data: words::Data) -> Step {
@@ -382,6 +384,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     Err(diagnose::lost(world, &run, format!("{what} are lost: {comparison}")).await)
 }
 
+declare!(the_outage_lasts: IgnoresData);
 /// Waits until the clients write again and stops them. Fails if any fault kept them from writing for longer than this.
 /// Fix with a lasting fault, without failover, without replicas: Add a replica and automatic failover.
 /// Fix with a lasting fault, without failover, with replicas: Add automatic failover, so that a replica takes over.
@@ -395,6 +398,7 @@ async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
     world.outage_is_within(limit.0).await
 }
 
+declare!(clients_were_without_redis: IgnoresData);
 /// Checks that background writes failed for a while and then succeeded again, or that the new pod took over without a gap.
 #[then("clients were without Redis until the new pod was ready")]
 async fn clients_were_without_redis(world: &mut World) -> Step {
@@ -406,6 +410,7 @@ async fn clients_were_without_redis(world: &mut World) -> Step {
     world.outage_is_within(Duration::MAX).await
 }
 
+declare!(one_single_redis_answered: IgnoresData);
 /// Fails if clients reached more than one Redis at the same time, for example two pods behind one Service.
 /// Unsafe fix with several pods, without failover: Set `replicas: 1`.
 /// Fix with a rolling update: Set `strategy.type` to `Recreate`.

@@ -161,6 +161,7 @@ async fn clients_follow(world: &mut World, run: &Run) -> Step {
     world.is_settled(run, "clients have not found the new master", settling).await
 }
 
+declare!(another_is_master_within: IgnoresData);
 /// A replica has taken over, and most Sentinels name it. The time counts from the last fault or its healing.
 /// Fix with Sentinels that wait {1}, with a fault of the master: Lower `down-after-milliseconds` to well below {1}.
 /// Fix without failover, without replicas: Add a replica and automatic failover, so that clients need not wait for this Redis.
@@ -176,6 +177,7 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
     await_new_master(world, limit.0, None).await
 }
 
+declare!(another_is_master: IgnoresData);
 /// Most Sentinels must name a new master in time, by their settings. A master that is back before they miss it tests nothing: use `stopped`.
 /// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
 #[given("another Redis is master within the time that the Sentinel settings allow")]
@@ -188,6 +190,7 @@ async fn another_is_master(world: &mut World) -> Step {
     Ok(())
 }
 
+declare!(there_is_a_master_again: IgnoresData);
 /// Either a replica takes over in time, or the old master restarts within `down-after-milliseconds` and stays master.
 /// Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
 #[then("there is a master again within the time that the Sentinel settings allow")]
@@ -195,7 +198,7 @@ async fn there_is_a_master_again(world: &mut World) -> Step {
     await_any_master(world).await
 }
 
-declare!(the_master_stays: Lasts);
+declare!(the_master_stays: Lasts, IgnoresData);
 /// Watches for this long. Fails if the master has changed since the last fault, or since an earlier step saw the new one.
 /// Fix with a running master, without a majority quorum: Set the quorum to a majority of the Sentinels.
 /// Fix with an interrupted master, with Sentinels: Raise `down-after-milliseconds` above the length of the fault.
@@ -205,6 +208,7 @@ async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
     master_stays(world, time.0).await
 }
 
+declare!(the_same_stays_master: IgnoresData);
 /// Fails if another Redis becomes master. Watches for twice `down-after-milliseconds` plus 4 seconds.
 /// Fix with a running master, without a majority quorum: Set the quorum to a majority of the Sentinels.
 /// Fix with an interrupted master: Raise `down-after-milliseconds` above the length of the fault.
@@ -231,6 +235,7 @@ async fn the_master_stands_still(world: &mut World) -> Step {
     Ok(())
 }
 
+declare!(every_sentinel_names_the_new_master: IgnoresData);
 /// Waits until the failover is over for all Sentinels, not only for most.
 #[then("every Sentinel names the new master")]
 async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
@@ -245,6 +250,7 @@ async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
     Until::within(limit).every(POLL).met("every Sentinel to name the new master", poll).await
 }
 
+declare!(clients_write_again: IgnoresData);
 /// Checks how long clients could not write. Needs clients that keep writing since before the failover.
 #[then("clients can write again within that time")]
 async fn clients_write_again(world: &mut World) -> Step {

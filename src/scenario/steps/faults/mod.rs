@@ -249,13 +249,14 @@ async fn the_fault_is_healed(world: &mut World) -> Step {
     world.heal().await
 }
 
+declare!(redis_is_ready: IgnoresData);
 /// Waits until every Redis pod is ready and Redis answers through its Service. The time counts from this step.
 #[then(expr = "Redis is ready within {duration}")]
 async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
     is_ready_within(world, limit.0, "the document").await
 }
 
-declare!(redis_recovers: ChecksRecovery);
+declare!(redis_recovers: ChecksRecovery, IgnoresData);
 /// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts from the last fault or its healing.
 /// Fix with a lasting fault, without failover, without replicas: Add a replica and automatic failover.
 /// Fix with a lasting fault, without failover, with replicas: Add automatic failover, so that a replica takes over.

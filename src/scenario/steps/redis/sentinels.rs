@@ -102,6 +102,7 @@ pub(in crate::scenario::steps) async fn each_has(world: &mut World, run: &Run, l
     Ok(())
 }
 
+declare!(one_is_master: IgnoresData);
 /// Waits until there is one master with this many connected replicas. If there are Sentinels, each must know all of them.
 #[given(expr = "there is one master with {int} replicas")]
 #[then(expr = "there is one master with {int} replicas")]
@@ -134,6 +135,7 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
     Ok(())
 }
 
+declare!(every_sentinel_names_the_same: IgnoresData);
 /// Waits until all Sentinels report one master with the right number of replicas and other Sentinels.
 #[then("all Sentinels agree on the master and know each other")]
 async fn every_sentinel_names_the_same(world: &mut World) -> Step {

@@ -2,7 +2,7 @@
 
 use crate::{
     base::assumption::Assumption,
-    plan::spec::Property,
+    plan::spec::{Property, has_function},
     rules,
     scenario::steps::{Step, World, survival::judge, words},
     survival::{
@@ -12,7 +12,10 @@ use crate::{
         result::{Symptom, SymptomKind},
         run::Plan,
     },
-    verdicts::finding::{Basis, Finding},
+    verdicts::{
+        doubt::Doubt,
+        finding::{Basis, Finding},
+    },
 };
 use cucumber::gherkin;
 use std::{sync::Arc, time::Duration};
@@ -56,36 +59,84 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
 pub(crate) enum Writes {
     Kept,
     Lost(String),
-    /// They could not be read back after a fault.
-    Unread,
+    /// They could not be read back after a fault, or only a step that did not run could judge their loss.
+    Unknown(Doubt),
 }
 
 /// A loss that the settings allow counts too if it exceeds the bound of a step that is left, or `max_loss` for the name of its Redis.
 pub(crate) async fn check_writes(world: &World, max_loss: impl Fn(&str) -> Option<Duration>) -> Writes {
-    let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
-    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults() && !allows_loss) else { return Writes::Kept };
-    let of_steps = world.stage.case.scenario.steps.iter().skip(world.step).find_map(bound_on_loss);
-    let bound = max_loss(&run.plan.redis.server.id.workload.to_string()).into_iter().chain(of_steps).min();
-    let observed = || writes_of(run.observation.borrow().clone(), bound);
+    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults()) else { return Writes::Kept };
+    let is_event = world.stage.case.tagged_event().is_some();
+    let mut left = ChecksLeft::of(&world.stage.case.scenario.steps, world.step);
+    // The team's code may have more checks than it got to.
+    left.has_unknown |= world.has_inserted_steps();
+    // The check of an event allows what the settings allow.
+    left.has_unknown &= !is_event;
+    left.follows_allowed_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
+    left.tighten(max_loss(&run.plan.redis.server.id.workload.to_string()));
+    if left.follows_allowed_loss && left.bound.is_none() && !left.has_unknown {
+        return Writes::Kept;
+    }
+    let observed = || writes_of(run.observation.borrow().clone(), &left);
     let so_far = observed();
     // An event reads its writes back itself, and a second reading would replace a loss that is known.
-    if world.stage.case.tagged_event().is_some() || matches!(so_far, Writes::Lost(_)) {
+    if is_event || matches!(so_far, Writes::Lost(_) | Writes::Unknown(Doubt::UnjudgedLoss)) {
         return so_far;
     }
     let concluded = Box::pin(run.conclude(true)).await;
     match (observed(), concluded) {
-        (Writes::Kept | Writes::Unread, Err(error)) => {
+        (Writes::Kept, Err(error)) => {
             tracing::debug!(%error, "the writes cannot be read back");
-            Writes::Unread
+            Writes::Unknown(Doubt::UnreadAttempt)
         }
         (writes, _) => writes,
     }
 }
 
+/// What the checks that did not run say about lost writes.
+#[derive(Default)]
+struct ChecksLeft {
+    /// The shortest time whose writes one of them allows to be lost.
+    bound: Option<Duration>,
+    /// One of them is not known to ignore a loss.
+    has_unknown: bool,
+    /// A step that ran has caused or allowed a loss, which cannot be told from a later one.
+    follows_allowed_loss: bool,
+    /// A step that ran may have written data that only these checks can read back.
+    follows_own_writes: bool,
+}
+
+impl ChecksLeft {
+    fn of(steps: &[gherkin::Step], first: usize) -> Self {
+        let mut left = Self { follows_own_writes: steps.iter().take(first).any(may_write_own_data), ..Self::default() };
+        let required = steps.iter().take_while(|step| !Property::BeginsRecommendations.is_of(step));
+        for step in required.skip(first).filter(|step| step.ty == gherkin::StepType::Then || !has_function(step)) {
+            if Property::ChecksWrites.first_argument(step) == Some("all") {
+                break;
+            }
+            let bound = bound_on_loss(step);
+            left.tighten(bound);
+            left.has_unknown |= bound.is_none() && !Property::IgnoresData.is_of(step) && !Property::OnlyReads.is_of(step);
+        }
+        left
+    }
+
+    fn tighten(&mut self, bound: Option<Duration>) {
+        self.bound = self.bound.into_iter().chain(bound).min();
+    }
+}
+
+fn may_write_own_data(step: &gherkin::Step) -> bool {
+    use Property::{InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites, StartsRedis};
+    let is_known = [StartsRedis, InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites].iter().any(|known| known.is_of(step));
+    let is_built_in_check = step.ty == gherkin::StepType::Then && has_function(step);
+    !is_known && !is_built_in_check
+}
+
 /// The time whose writes this step allows to be lost; `None` if it sets no bound.
 fn bound_on_loss(step: &gherkin::Step) -> Option<Duration> {
     if Property::ChecksWrites.is_of(step) {
-        return (Property::ChecksWrites.first_argument(step) != Some("all")).then_some(Duration::ZERO);
+        return Some(Duration::ZERO);
     }
     Some(Property::LimitsLoss.first_argument(step)?.parse::<words::Duration>().ok()?.0)
 }
@@ -99,12 +150,17 @@ fn loss_beyond(observation: &Observation, bound: Duration) -> Option<String> {
     (Duration::from_millis(lost_ms) > bound).then(|| format!("{lost_ms} ms of acknowledged writes are lost"))
 }
 
-fn writes_of(mut observation: Observation, bound: Option<Duration>) -> Writes {
+fn writes_of(mut observation: Observation, left: &ChecksLeft) -> Writes {
     let mut losses = symptoms_of(&mut observation, false).into_iter().filter(|symptom| symptom.kind.is_loss());
     let against_settings = losses.find(|loss| loss.severity == Severity::Error).map(|loss| loss.text);
-    match against_settings.or_else(|| loss_beyond(&observation, bound?)) {
+    match against_settings.or_else(|| loss_beyond(&observation, left.bound?)) {
+        Some(_) if left.follows_allowed_loss => Writes::Unknown(Doubt::UnjudgedLoss),
         Some(loss) => Writes::Lost(loss),
-        None if observation.shards.iter().any(|shard| has_writes(shard) && shard.read_back.is_none()) => Writes::Unread,
+        None if left.has_unknown && loss_beyond(&observation, Duration::ZERO).is_some() => Writes::Unknown(Doubt::UnjudgedLoss),
+        None if observation.shards.iter().any(|shard| has_writes(shard) && shard.read_back.is_none()) => {
+            Writes::Unknown(Doubt::UnreadAttempt)
+        }
+        None if left.has_unknown && left.follows_own_writes => Writes::Unknown(Doubt::UnreadAttempt),
         None => Writes::Kept,
     }
 }
@@ -164,9 +220,10 @@ mod tests {
     #[case::allowed_only_by_the_settings("control-sentinel.master-isolated", Some(0), true)]
     #[case::within_the_bound("control-sentinel.master-isolated", Some(60), false)]
     fn a_stall_hides_no_loss(#[case] name: &str, #[case] seconds: Option<u64>, #[case] is_lost: bool) {
-        let writes = writes_of(Observation { stall: Some("3 s".into()), ..recorded(name) }, seconds.map(Duration::from_secs));
+        let left = ChecksLeft { bound: seconds.map(Duration::from_secs), ..ChecksLeft::default() };
+        let writes = writes_of(Observation { stall: Some("3 s".into()), ..recorded(name) }, &left);
         assert_eq!(matches!(writes, Writes::Lost(_)), is_lost);
-        assert_ne!(writes, Writes::Unread);
+        assert_eq!(writes == Writes::Kept, !is_lost);
     }
 
     #[rstest]
@@ -177,16 +234,60 @@ mod tests {
     #[case("at most 2 seconds of acknowledged writes are lost", Some(2))]
     #[case("all acknowledged writes are lost", None)]
     #[case("Redis recovers within 5 seconds", None)]
-    fn a_step_that_did_not_run_bounds_the_loss(#[case] text: &str, #[case] seconds: Option<u64>) {
-        let step = gherkin::Step::builder().keyword(String::new()).ty(gherkin::StepType::Then).value(text.into()).build();
-        assert_eq!(bound_on_loss(&step), seconds.map(Duration::from_secs));
+    #[case("at most 2 seconds of acknowledged writes are lost; no acknowledged writes are lost", Some(0))]
+    #[case("the rest is only recommended; no acknowledged writes are lost", None)]
+    fn a_step_that_did_not_run_bounds_the_loss(#[case] texts: &str, #[case] seconds: Option<u64>) {
+        assert_eq!(checks(texts).bound, seconds.map(Duration::from_secs));
+    }
+
+    fn step(keyword: gherkin::StepType, text: &str) -> gherkin::Step {
+        gherkin::Step::builder().keyword(String::new()).ty(keyword).value(text.into()).build()
+    }
+
+    fn checks(texts: &str) -> ChecksLeft {
+        ChecksLeft::of(&Vec::from_iter(texts.split("; ").map(|text| step(gherkin::StepType::Then, text))), 0)
+    }
+
+    #[rstest]
+    #[case(1, Writes::Unknown(Doubt::UnreadAttempt))]
+    #[case(2, Writes::Kept)]
+    fn a_teams_own_writes_are_unread_until_its_check_has_run(#[case] stalled: usize, #[case] expected: Writes) {
+        let steps = [
+            step(gherkin::StepType::When, r#""SET basket tea" is sent to Redis"#),
+            step(gherkin::StepType::When, "alice finds her basket"),
+            step(gherkin::StepType::Then, "the outage lasts at most 10 seconds"),
+        ];
+        assert_eq!(writes_of(recorded("control-single.pod-deleted"), &ChecksLeft::of(&steps, stalled)), expected);
+    }
+
+    #[rstest]
+    #[case("no write is lost except the last ones to the old master", Writes::Unknown(Doubt::UnjudgedLoss))]
+    #[case("alice still has her basket", Writes::Unknown(Doubt::UnjudgedLoss))]
+    #[case("Redis recovers within 5 seconds; at most 60 seconds of acknowledged writes are lost", Writes::Kept)]
+    fn a_loss_is_excused_only_if_each_check_is_known_to_allow_it(#[case] texts: &str, #[case] expected: Writes) {
+        assert_eq!(writes_of(recorded("control-sentinel.master-isolated"), &checks(texts)), expected);
+        assert_eq!(writes_of(recorded("control-single.pod-deleted"), &checks(texts)), Writes::Kept);
+    }
+
+    #[rstest]
+    #[case("Redis runs", false)]
+    #[case("clients keep writing keys", false)]
+    #[case(r#"the tenant "a" is registered at the "postgres" server"#, true)]
+    fn a_step_may_write_data_unless_it_is_known(#[case] text: &str, #[case] expected: bool) {
+        assert_eq!(may_write_own_data(&step(gherkin::StepType::Given, text)), expected);
+    }
+
+    #[test]
+    fn an_earlier_allowed_loss_does_not_excuse_a_later_one() {
+        let left = ChecksLeft { follows_allowed_loss: true, ..checks("no acknowledged writes are lost") };
+        assert_eq!(writes_of(recorded("control-sentinel.master-isolated"), &left), Writes::Unknown(Doubt::UnjudgedLoss));
     }
 
     #[test]
     fn writes_that_were_not_read_back_are_not_kept() {
         let mut observation = recorded("control-single.pod-deleted");
         observation.shards[0].read_back = None;
-        assert_eq!(writes_of(observation, None), Writes::Unread);
+        assert_eq!(writes_of(observation, &ChecksLeft::default()), Writes::Unknown(Doubt::UnreadAttempt));
     }
 
     #[test]
