@@ -10,6 +10,8 @@ mod cli;
 mod cli_reports;
 mod compose;
 mod cucumber_world;
+#[path = "../support/examples.rs"]
+mod examples;
 mod features_bind;
 mod first_run;
 mod fix;

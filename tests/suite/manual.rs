@@ -5,49 +5,19 @@
 //! ```` ```console exit=1 ```` runs the lines that begin with `$ ` and expects that exit code and the other lines, in their order. In
 //! them `…` stands for any text, and a time for any other time. ```` ```console from=docs/start/first-run.md ```` repeats lines of that page.
 //! A page with the line `<!-- continues docs/start/first-run.md -->` starts with the files that the examples of that page leave.
+//! A page that needs Docker, a cluster or an image names the file of its test instead: `<!-- run by tests/kind/manual.rs -->`.
 //! `PAGES=recipes,start/` runs only the pages with one of these texts in their path.
 
+use crate::examples::{Block, blocks, read, try_page};
 use std::{
     collections::BTreeSet,
     env, fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// The most words of a written page, without its fenced blocks.
 const MOST_WORDS: usize = 1200;
-
-/// A fenced block and where it begins.
-struct Block {
-    line: usize,
-    info: String,
-    text: String,
-}
-
-impl Block {
-    fn word(&self, name: &str) -> Option<&str> {
-        self.info.split_whitespace().find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
-    }
-}
-
-fn blocks(page: &str) -> Vec<Block> {
-    let (mut blocks, mut open) = (Vec::new(), None::<Block>);
-    for (number, line) in page.lines().enumerate() {
-        match (line.trim_start().strip_prefix("```"), open.take()) {
-            (Some(_), Some(block)) => blocks.push(block),
-            (Some(info), None) => open = Some(Block { line: number + 1, info: info.to_owned(), text: String::new() }),
-            (None, Some(block)) => open = Some(Block { text: format!("{}{line}\n", block.text), ..block }),
-            (None, None) => {}
-        }
-    }
-    blocks
-}
-
-fn read(path: impl AsRef<Path>) -> String {
-    let path = Path::new(ROOT).join(path);
-    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
 
 fn pages_in(folder: &Path) -> Vec<(PathBuf, String)> {
     let mut pages = Vec::new();
@@ -74,69 +44,18 @@ fn pages() -> Vec<(PathBuf, String)> {
     pages
 }
 
-/// Runs the commands of a block under the built program; standard error is part of the output, as on a terminal.
-fn run(commands: &str, folder: &Path) -> (Option<i32>, String) {
-    let program = Path::new(env!("CARGO_BIN_EXE_redis-conformance")).parent().expect("a folder").to_path_buf();
-    let path = env::join_paths([program].into_iter().chain(env::split_paths(&env::var_os("PATH").unwrap_or_default()))).expect("a PATH");
-    let mut bash = Command::new("bash");
-    bash.args(["-c", &format!("exec 2>&1\n{commands}")]).current_dir(folder).env("PATH", path).env("CHECKOUT", ROOT);
-    let output = bash.output().expect("bash is installed");
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+/// The file of the test that runs this page, unless it is this file.
+fn own_test(page: &str) -> Option<&str> {
+    page.lines().find_map(|line| line.strip_prefix("<!-- run by ")?.strip_suffix(" -->"))
 }
 
-/// The line with single spaces and without its times.
-fn plain(line: &str) -> String {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let is_time = |at: usize| {
-        let unit = words.get(at + 1).map(|unit| unit.trim_end_matches([',', ';', ')']));
-        matches!(unit, Some("s" | "ms")) && words[at].trim_start_matches('(').starts_with(|letter: char| letter.is_ascii_digit())
-    };
-    words.iter().enumerate().map(|(at, word)| if is_time(at) { "0" } else { word }).collect::<Vec<_>>().join(" ")
-}
-
-fn fits(line: &str, expected: &str) -> bool {
-    let (line, expected) = (plain(line), plain(expected));
-    let parts: Vec<&str> = expected.split('…').map(str::trim).collect();
-    let [first, between @ .., last] = &parts[..] else { return line == expected };
-    let after_first = line.strip_prefix(*first);
-    let rest = between.iter().fold(after_first, |rest, part| Some(rest?.split_once(*part)?.1));
-    rest.is_some_and(|rest| rest.ends_with(last))
-}
-
-/// Runs one block; the error says what differs.
-fn try_example(block: &Block, exit: &str, folder: &Path) -> Result<(), String> {
-    let (commands, expected): (Vec<&str>, Vec<&str>) = block.text.lines().partition(|line| line.starts_with("$ "));
-    let commands: String = commands.iter().map(|line| format!("{}\n", &line[2..])).collect();
-    let (code, output) = run(&commands, folder);
-    if code.map(|code| code.to_string()).as_deref() != Some(exit) {
-        return Err(format!("ends with {code:?} and not with {exit}:\n{output}"));
+#[test]
+fn a_page_with_its_own_test_is_named_there() {
+    for (path, page) in pages_in(&book()) {
+        let Some(test) = own_test(&page) else { continue };
+        let name = format!("\"docs/{}\"", path.strip_prefix(book()).expect("in the book").display());
+        assert!(read(test).contains(&name), "{test} does not run {name}");
     }
-    let mut lines = output.lines();
-    match expected.into_iter().filter(|line| !matches!(line.trim(), "" | "…")).find(|line| !lines.any(|seen| fits(seen, line))) {
-        Some(missing) => Err(format!("does not print this line, or not in this place:\n{missing}\nIt prints:\n{output}")),
-        None => Ok(()),
-    }
-}
-
-/// Runs the examples of a page in a folder, and returns what differs.
-fn try_page(path: &Path, folder: &Path) -> Vec<String> {
-    let page = read(path);
-    let earlier = page.lines().find_map(|line| line.strip_prefix("<!-- continues ")?.strip_suffix(" -->"));
-    let mut wrong = earlier.map_or_else(Vec::new, |earlier| try_page(Path::new(earlier), folder));
-    for block in blocks(&page) {
-        if let Some(name) = block.word("file") {
-            let file = folder.join(name);
-            fs::create_dir_all(file.parent().expect("a folder")).and_then(|()| fs::write(&file, &block.text)).expect("written");
-        }
-        if let Some(name) = block.word("append") {
-            let file = folder.join(name);
-            fs::write(&file, format!("{}\n{}", read(&file), block.text)).expect("written");
-        }
-        if let Some(exit) = block.word("exit") {
-            wrong.extend(try_example(&block, exit, folder).err().map(|why| format!("{}:{} {why}", path.display(), block.line)));
-        }
-    }
-    wrong
 }
 
 #[test]
@@ -146,9 +65,9 @@ fn every_example_of_the_manual_does_what_its_page_says() {
     let mut wrong = Vec::new();
     let mut ran = 0;
     for (path, page) in pages() {
-        if wanted.split(',').any(|part| path.to_string_lossy().contains(part)) {
+        if own_test(&page).is_none() && wanted.split(',').any(|part| path.to_string_lossy().contains(part)) {
             let folder = tempfile::tempdir().expect("a temporary folder");
-            wrong.extend(try_page(&path, folder.path()));
+            wrong.extend(try_page(&path, folder.path(), None));
             ran += blocks(&page).iter().filter_map(|block| block.word("exit")).count();
         }
     }
