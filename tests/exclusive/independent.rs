@@ -1,6 +1,6 @@
 //! The documents against a second implementation, which shares nothing with our reference systems.
 
-use crate::{alone, report};
+use crate::{alone, examples::try_page, report};
 use rstest::rstest;
 use serde_json::Value;
 use std::{fs, path::Path, process::Command, sync::Once};
@@ -213,4 +213,13 @@ fn an_alert_that_cannot_fire_is_a_warning_and_no_plain_tick() {
     assert!(output.status.success() && text.contains("⚠ HA-17") && text.contains("warning[HA-17]"), "{text}");
     let report = serde_json::from_slice(&fs::read(copy.path().join("report.json")).expect("a report")).expect("JSON");
     assert_eq!(warnings(&report), ["HA-17 redis-alerts.yaml:41"]);
+}
+
+#[test]
+#[ignore = "slow: builds an image with pip"]
+fn the_example_of_the_manual_runs_the_python_server() {
+    let _alone = alone();
+    let copy = copy_of("mcp");
+    let wrong = try_page(Path::new("docs/guarantees/mcp-servers.md"), copy.path(), Some(&program_with_image()));
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }

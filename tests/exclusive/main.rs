@@ -3,6 +3,8 @@
 #[cfg(feature = "docker")]
 mod docker;
 mod documents;
+#[path = "../support/examples.rs"]
+mod examples;
 mod features;
 mod independent;
 mod limits;

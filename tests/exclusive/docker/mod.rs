@@ -12,7 +12,7 @@ mod mcp;
 #[path = "../../support/workers.rs"]
 mod workers;
 
-use crate::{alone, documents, report};
+use crate::{alone, documents, examples::try_page, report};
 use redis_conformance::wait::{Look, TimedOut, Until};
 use std::{
     fs,
@@ -212,4 +212,13 @@ fn in_docker_a_stuck_worker_is_found() {
     let (_alone, evidence) = (ready(), tempfile::tempdir().expect("a folder"));
     let output = program(&["verify", "--target=docker", "--evidence"]).arg(evidence.path()).args(workers::ARGUMENTS).output();
     workers::are_told_apart(&output.expect("the program"));
+}
+
+#[test]
+#[ignore = "slow: runs in Docker"]
+fn in_docker_the_example_of_the_manual_runs() {
+    let _alone = ready();
+    let folder = tempfile::tempdir().expect("a folder");
+    let wrong = try_page(Path::new("docs/targets/docker.md"), folder.path(), None);
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }
