@@ -32,7 +32,7 @@ spec: { minAvailable: 1, selector: { matchLabels: { app: redis } } }
 ";
 
 /// Loads the images by a run as administrator: a user with few rights cannot load any.
-fn images_are_there(cluster: &Cluster) {
+pub(crate) fn images_are_there(cluster: &Cluster) {
     if !cluster.evidence().exists() {
         succeeds(&mut cluster.run(&["ci/bench/redis.yaml", "--guarantee", "GEN-2"]));
     }

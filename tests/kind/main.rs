@@ -8,9 +8,12 @@ mod alone;
 mod built;
 mod cluster;
 mod documents;
+#[path = "../support/examples.rs"]
+mod examples;
 mod existing;
 mod helm;
 mod killed;
+mod manual;
 #[path = "../../ci/bench/measures/watch.rs"]
 mod measures;
 #[path = "../support/official.rs"]
@@ -47,6 +50,9 @@ enum Place {
 use Place::{Common, Own};
 
 const ALL: &[Test] = &[
+    // These two come first, so that their clusters do not run beside the shared one.
+    ("on_kind::a_failover_runs_as_in_the_manual", Own(manual::on_kind)),
+    ("on_kind::an_operator_runs_as_in_the_manual", Own(manual::with_an_operator)),
     ("on_kind::guarantees_hold_and_nothing_is_left", Common(documents::hold)),
     ("on_kind::a_cluster_of_one_node_is_restarted_and_its_node_is_not_taken", Own(alone::keeps_its_node)),
     ("on_kind::a_run_has_only_the_workers_that_it_needs", Own(sized::has_few_workers)),
@@ -57,6 +63,7 @@ const ALL: &[Test] = &[
     ("on_kind::a_kept_cluster_gets_no_image_twice", Common(repeated::loads_no_image_twice)),
     ("on_kind::a_run_that_is_killed_during_a_fault_is_mended", Common(killed::during_a_fault)),
     ("on_kind::an_existing_cluster_is_used_with_the_rights_that_we_ask_for", Common(existing::is_used)),
+    ("on_kind::an_existing_cluster_is_used_as_in_the_manual", Common(manual::on_an_existing_cluster)),
     ("on_kind::an_existing_namespace_is_left_as_it_was", Common(existing::is_lent_a_namespace)),
     ("on_kind::a_refusal_is_reported_in_the_words_of_the_cluster", Common(refusals::are_told)),
     ("on_kind::an_interrupted_run_leaves_nothing", Common(refusals::an_interrupt_leaves_nothing)),

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, report, succeeds, until};
 use serde_json::{Value, json};
 use std::{
     env, fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
@@ -17,6 +17,11 @@ const WITH: &str = "shop/redis.yaml --with operators/pair.yaml";
 /// A repository with the resource and its operator, in both of which one text is replaced.
 fn repository(cluster: &Cluster, from: &str, to: &str) -> PathBuf {
     let folder = tempfile::tempdir_in(cluster.folder.path()).expect("a folder").keep();
+    write_repository(&folder, from, to);
+    folder
+}
+
+pub(crate) fn write_repository(folder: &Path, from: &str, to: &str) {
     let config = json!({ "images": { "pair-operator:1": env::current_exe().expect("this program") } }).to_string();
     for (path, text) in [
         ("shop/redis.yaml", REDIS.replace(from, to)),
@@ -25,7 +30,6 @@ fn repository(cluster: &Cluster, from: &str, to: &str) -> PathBuf {
     ] {
         fs::create_dir_all(folder.join(path).with_file_name("")).and_then(|()| fs::write(folder.join(path), text)).expect("written");
     }
-    folder
 }
 
 fn verify(cluster: &Cluster, (from, to): (&str, &str), arguments: &str) -> Command {
