@@ -2,6 +2,8 @@
 //!
 //! The names of its tests, the tag `@variant` and the variable `REDIS_CONFORMANCE_SHARD` are released.
 
+#[path = "team/manual.rs"]
+mod manual;
 #[path = "team/own_code.rs"]
 mod own_code;
 
@@ -64,6 +66,9 @@ fn main() -> ExitCode {
     if name == own_code::PLAIN_TEST {
         return own_code::plain_test();
     }
+    if env::var_os(manual::VARIABLE).is_some() {
+        return manual::MAIN();
+    }
     if !Path::new(&name).file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"team-")) {
         return own_code::steps().cargo_test(&[]);
     }
@@ -80,6 +85,7 @@ fn main() -> ExitCode {
         a_required_event_without_a_test_fails_the_run,
         a_run_that_cannot_start_fails_every_test,
         a_crate_without_redis_does_not_pass,
+        manual::the_steps_pass_with_a_claim_and_fail_without,
         own_code::a_step_in_rust_holds_with_a_claim_and_fails_with_its_line_without,
         own_code::a_step_that_panics_ends_only_its_scenario_and_no_tick_is_unearned,
         own_code::a_step_that_hangs_ends_only_its_scenario,
