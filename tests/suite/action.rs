@@ -173,10 +173,21 @@ fn the_component_takes_the_image_of_this_version() {
 }
 
 /// The job under a heading of the manual, which `init` prints too.
-fn documented_job(heading: &str) -> serde_json::Value {
+fn documented_text(heading: &str) -> &'static str {
     let (_, section) = include_str!("../../docs/changes/ci.md").split_once(heading).expect("the heading");
-    let block = section.split("```").nth(1).and_then(|block| block.strip_prefix("yaml")).expect("a job");
-    redis_conformance::manifest::embedded(block).expect("YAML")
+    section.split("```").nth(1).and_then(|block| block.strip_prefix("yaml")).expect("a job")
+}
+
+fn documented_job(heading: &str) -> serde_json::Value {
+    redis_conformance::manifest::embedded(documented_text(heading)).expect("YAML")
+}
+
+#[test]
+fn the_workflow_of_the_manual_passes_actionlint() {
+    let folder = tempfile::tempdir().expect("a folder");
+    fs::write(folder.path().join("redis.yml"), documented_text("## GitHub")).expect("written");
+    let output = Command::new("actionlint").arg("redis.yml").current_dir(folder.path()).output().expect("actionlint is installed");
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
