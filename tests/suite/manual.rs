@@ -18,6 +18,10 @@ use std::{
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// The most words of a written page, without its fenced blocks.
 const MOST_WORDS: usize = 1200;
+/// The pages and folders of the book that serve no task.
+const NO_TASK: [&str; 4] = ["SUMMARY.md", "index.md", "reference", "decisions"];
+/// The task pages whose opening example no test can run, and why.
+const WITHOUT_EXAMPLE: [(&str, &str); 1] = [("manifests/images.md", "it needs a public registry and another machine")];
 
 fn pages_in(folder: &Path) -> Vec<(PathBuf, String)> {
     let mut pages = Vec::new();
@@ -74,6 +78,34 @@ fn every_example_of_the_manual_does_what_its_page_says() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
     let fewest = if wanted.is_empty() { 30 } else { 1 };
     assert!(ran >= fewest, "only {ran} examples were found");
+}
+
+/// Whether the first section with a fenced block has one that is marked as an example.
+fn opens_with_example(page: &str) -> bool {
+    let all = blocks(page);
+    let Some(first) = all.first() else { return false };
+    let end = first.line + page.lines().skip(first.line).take_while(|line| !line.starts_with("## ")).count();
+    // A file alone tests nothing.
+    let runs_commands = all.iter().any(|block| block.word("exit").is_some());
+    let marks: &[&str] = if runs_commands { &["from", "exit", "file"] } else { &["from"] };
+    let mut opening = all.iter().filter(|block| block.line <= end);
+    opening.any(|block| marks.iter().any(|mark| block.word(mark).is_some()))
+}
+
+#[test]
+fn every_task_page_opens_with_a_tested_example() {
+    let mut without = BTreeSet::new();
+    for (path, page) in pages_in(&book()) {
+        let name = path.strip_prefix(book()).expect("in the book");
+        let is_task = !NO_TASK.iter().any(|other| name.starts_with(other));
+        if is_task && !opens_with_example(&page) {
+            without.insert(name.display().to_string());
+        }
+    }
+    for (name, reason) in WITHOUT_EXAMPLE {
+        assert!(without.remove(name), "{name} no longer needs its exception: {reason}");
+    }
+    assert!(without.is_empty(), "open these pages with an example that has `exit=` or `from=`: {without:#?}");
 }
 
 #[test]
