@@ -138,7 +138,7 @@ impl Verdict {
         if counts.broken > 0 {
             return Ending::new(Exit::Unusable, format!("no verdict: the test itself failed for {}", self.named(Standing::Broken)));
         }
-        if counts.undecided > 0 {
+        if counts.undecided > 0 || self.scenarios.iter().any(has_stand_in_that_does_not_start) {
             return Ending::new(Exit::Undecided, format!("not tested: {}", self.gaps()));
         }
         if let Some(reason) = self.untested() {
@@ -306,6 +306,12 @@ impl Verdict {
         });
         gaps.collect::<Vec<_>>().join(", ")
     }
+}
+
+/// Unlike a fault that the target cannot inject, this leaves the deployment itself untested.
+fn has_stand_in_that_does_not_start(scenario: &super::ScenarioResult) -> bool {
+    let Outcome::Unsupported { capability: crate::targets::Capability::Program(image), .. } = &scenario.outcome else { return false };
+    scenario.assumed.iter().any(|record| record.subject == *image && record.explains_failure())
 }
 
 impl Mutation {

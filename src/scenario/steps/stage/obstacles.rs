@@ -1,7 +1,7 @@
 //! What stands in the way of any set's Redis, read from its manifests before anything is waited for; each with its place.
 
 use crate::{
-    base::assumption::Topic,
+    base::assumption::{Assumption, Kind, Topic},
     manifest::{Container, ManifestSet, ObjectKey, Roles, Workload},
     scenario::steps::{
         Failure, Step,
@@ -35,7 +35,8 @@ impl Stage {
             let place = needed.workload.object.place_of(&format!("{}/image", needed.pointer));
             let advice = format!("name one in redis-conformance.yaml:  images: {{ \"{image}\": /path/to/program }}");
             let text = format!("container {container} at {place} cannot start without this image; {}", reason.as_ref().unwrap_or(&advice));
-            return Err(Failure::unsupported(Capability::Program(image.clone()), text).standing_at([place]));
+            let record = Assumption::hindering(Kind::StandIn, image, format!("no program stands in for {image}"));
+            return Err(Failure::unsupported(Capability::Program(image.clone()), text).standing_at([place]).held_against(Some(record)));
         }
         Ok(())
     }
