@@ -46,7 +46,7 @@ use crate::{
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 pub(crate) use category::Category;
-pub(crate) use causes::{Exposure, container_does_not_start::crash_advice};
+pub(crate) use causes::{Exposure, container_does_not_start::crash_advice, loopback_bind};
 pub(crate) use checks::{check, predict, without_redis};
 pub(crate) use facts::Facts;
 pub(crate) use manual::{explain, ids};

@@ -2,7 +2,11 @@
 
 use crate::{
     base::assumption::{Assumption, Kind},
-    manifest::{Source, compose::is_loopback, roles::Server},
+    manifest::{
+        Source,
+        compose::is_loopback,
+        roles::{Server, Setting},
+    },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::view::State,
 };
@@ -38,11 +42,17 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 fn explain(server: &Server) -> Option<Explanation> {
+    let bind = loopback_bind(server)?;
+    let why = format!("no other pod reaches Redis: with `bind {}` it listens on loopback only", bind.values.join(" "));
+    Some(Explanation::new(server, why).at(bind.place.clone()))
+}
+
+/// Its `bind`, if that is known to name only loopback addresses.
+pub(crate) fn loopback_bind(server: &Server) -> Option<&Setting> {
     let bind = server.config.setting("bind").filter(|_| server.config.unknown("bind").is_none())?;
     let addresses: Vec<&str> = bind.values.iter().flat_map(|value| value.split_whitespace()).collect();
     let is_local = !addresses.is_empty() && addresses.iter().all(|address| is_loopback(address.trim_start_matches('-')));
-    let why = format!("no other pod reaches Redis: with `bind {}` it listens on loopback only", addresses.join(" "));
-    is_local.then(|| Explanation::new(server, why).at(bind.place.clone()))
+    is_local.then_some(bind)
 }
 
 /// Whether a sidecar, the host or a socket may be the way to it.

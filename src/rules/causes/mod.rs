@@ -109,6 +109,7 @@ use crate::{
     manifest::roles::Redis,
     rules::{Facts, Rule, explanation::Explanation},
 };
+pub(crate) use bound_to_loopback::loopback_bind;
 pub(crate) use exposed_without_password::Exposure;
 pub(crate) use misspelt_setting::meant_setting;
 pub(super) use replica_cannot_connect::last_error;

@@ -4,6 +4,7 @@ use super::{Answer, PROGRAM, Repository};
 use rstest::rstest;
 
 const SINGLE: &str = include_str!("../../../fixtures/repositories/restore-passes-with-nothing-lost/redis.yaml");
+const CLOSED: &str = "Given the manifests\nThen no object exposes Redis outside the cluster";
 const PING: &str = "Then Redis answers \"PING\" with \"PONG\"";
 
 fn compose(image: &str, fields: &str) -> String {
@@ -127,6 +128,33 @@ fn a_volume_that_the_image_may_lack_is_named() {
     let pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\n\
         spec: {containers: [{name: redis, image: 'redis:8.2.1', securityContext: {readOnlyRootFilesystem: true}}]}";
     verify(pod, &format!("Given Redis runs\n{PING}"), "").is(0, &["the volume of the image"]);
+}
+
+#[rstest]
+#[case("redis:7.0", "command: --loadmodule /usr/lib/none.so")]
+#[case("corp/kv:1", "command: redis-server")]
+fn a_check_of_the_manifests_does_not_pass_a_redis_that_never_started(#[case] image: &str, #[case] fields: &str) {
+    let feature = format!("Feature: F\n@OWN-1\nRule: A\nScenario: S\nGiven Redis runs\n{PING}\n@OWN-2\nRule: B\nScenario: T\n{CLOSED}\n");
+    let config = "systems: {own: {features: own.feature, manifests: all.yaml}}";
+    let repository =
+        Repository::of(&[("all.yaml", &compose(image, fields)), ("own.feature", &feature), ("redis-conformance.yaml", config)]);
+    repository.run("verify own").is(4, &["not tested: OWN-1"]);
+}
+
+#[rstest]
+#[case("0.0.0.0", 1, "uses the network of its host")]
+#[case("127.0.0.1", 0, "OWN-1")]
+fn the_network_of_the_host_exposes_redis(#[case] bind: &str, #[case] exit: i32, #[case] words: &str) {
+    verify(&compose("redis:7.0", &format!("network_mode: host, command: --bind {bind}")), CLOSED, "").is(exit, &[words]);
+}
+
+#[rstest]
+#[case("26379:26379", 1, "sentinel publishes its port")]
+#[case("127.0.0.1:26379:26379", 0, "OWN-1")]
+fn a_published_sentinel_exposes_redis(#[case] port: &str, #[case] exit: i32, #[case] words: &str) {
+    let start = "echo sentinel monitor main redis 6379 1 >/tmp/s.conf; exec redis-sentinel /tmp/s.conf";
+    let sentinel = format!("  sentinel: {{image: 'redis:7.0', command: [sh, -c, '{start}'], ports: ['{port}']}}\n");
+    verify(&(compose("redis:7.0", "") + &sentinel), CLOSED, "").is(exit, &[words]);
 }
 
 #[test]

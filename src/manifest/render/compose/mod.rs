@@ -94,6 +94,7 @@ const UNSET_VARIABLES: &str = "redis-conformance.io/unset-variables";
 const NO_RESTART: &str = "/restart";
 /// The same for a Redis whose port other machines reach.
 const OPEN_PORT: &str = "/open-port";
+const OPEN_SENTINEL_PORT: &str = "/open-sentinel-port";
 /// The start of the keys of the env files that fill in a Redis's project.
 const ENV_FILES: &str = "/env-files/";
 
@@ -313,6 +314,9 @@ impl Project {
                 self.record_ignored_in_application(object);
             }
         }
+        for sentinel in &roles.sentinels {
+            self.mark_open_sentinel(&mut set, &sentinel.server);
+        }
         for redis in &roles.redis {
             self.around(&mut set, redis);
             if let Some(claim) = storage::claim_for_mixed_folder(&mut set, redis) {
@@ -402,6 +406,15 @@ impl Project {
             || map(&self.model, "/services").values().any(|service| fields.iter().any(|field| !service["deploy"][field].is_null()))
     }
 
+    fn mark_open_sentinel(&self, set: &mut ManifestSet, sentinel: &crate::manifest::roles::Server) {
+        let Some(object) = set.objects.iter_mut().find(|object| object.key() == sentinel.id.workload) else { return };
+        let name = object.service_name().to_owned();
+        let mut ports = list(&self.model["services"][&name], "/ports").iter().flat_map(Port::all);
+        if ports.any(|entry| entry.target == sentinel.port && entry.is_open) {
+            object.places.insert(OPEN_SENTINEL_PORT.to_owned(), self.place(&name, "ports", &sentinel.port.to_string()));
+        }
+    }
+
     /// What holds for a Redis alone: its image's volume, and what its host makes of it.
     fn around(&self, set: &mut ManifestSet, redis: &Redis) {
         let (id, port, dir) = (&redis.server.id, redis.server.port, &redis.data.dir);
@@ -456,6 +469,11 @@ impl Object {
     /// Where a Redis of a Compose file lacks a restart policy that covers a reboot.
     pub(crate) fn missing_restart_policy(&self) -> Option<Place> {
         self.places.get(NO_RESTART).cloned()
+    }
+
+    /// Where a Sentinel of a Compose file publishes its port to other machines.
+    pub(crate) fn open_sentinel_port(&self) -> Option<Place> {
+        self.places.get(OPEN_SENTINEL_PORT).cloned()
     }
 
     /// Where a Redis of a Compose file publishes its port to other machines.

@@ -158,6 +158,11 @@ impl Object {
         self.places.contains_key(ON_HOST)
     }
 
+    /// Where that is written.
+    pub(crate) fn host_network(&self) -> Option<crate::manifest::Place> {
+        self.places.get(ON_HOST).cloned()
+    }
+
     /// Whether other containers or the host reach a Compose service at `127.0.0.1`.
     pub(crate) fn shares_loopback(&self) -> bool {
         self.places.contains_key(SHARED_LOOPBACK)

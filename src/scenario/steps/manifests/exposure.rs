@@ -2,23 +2,36 @@
 
 use crate::{
     manifest::{ManifestSet, Object, Roles, Workload},
-    rules::Exposure,
+    rules::{Exposure, loopback_bind, push_new},
     scenario::steps::{Failure, Step, World, stage::services::services},
+    survival::run::peers,
 };
 use cucumber::then;
 
-/// Searches the manifests for every way in from outside: Service types, external IPs, ingresses, routes, host network and published ports.
+/// Finds every way from outside to Redis or a Sentinel: Service types, external IPs, ingresses, routes, host network and published ports.
 #[then("no object exposes Redis outside the cluster")]
 async fn no_object_exposes_redis(world: &mut World) -> Step {
     let (set, roles) = (world.stage.set()?, world.stage.roles()?);
-    let workloads = [vec![world.stage.redis()?.workload], world.other_redis()?].concat();
+    let redis = world.stage.redis()?;
+    let mut workloads = [vec![redis.workload.clone()], world.other_redis()?].concat();
+    for (sentinel, _) in peers(&roles, &redis.role).into_iter().filter(|(_, is_sentinel)| *is_sentinel) {
+        // If the scenario names its Redis, the Sentinels of another one do not count.
+        if world.stage.case.redis.is_none() || sentinel.names_as_master(&redis.role.server) {
+            push_new(&mut workloads, sentinel.id.workload.clone());
+        }
+    }
     Failure::all(workloads.iter().filter_map(|key| set.get(key)).filter_map(|object| is_not_exposed(&set, &roles, object).err()))
 }
 
 fn is_not_exposed(set: &ManifestSet, roles: &Roles, object: &Object) -> Step {
-    if let Some(place) = object.open_port() {
+    if let Some(place) = object.open_port().or_else(|| object.open_sentinel_port()) {
         return Err(Failure::violated_at(place, format!("{} publishes its port to other machines", object.subject()))
             .fixed_by("Publish the port on `127.0.0.1` only, or remove it."));
+    }
+    if let Some(place) = object.host_network()
+        && roles.servers().any(|server| server.id.workload == object.key() && loopback_bind(server).is_none())
+    {
+        return Err(Failure::violated_at(place, format!("{} uses the network of its host", object.subject())));
     }
     let workload = Workload::of(object).ok_or_else(|| Failure::broken(format!("{} has no pod template", object.key())))?;
     // A container beside Redis may be a proxy for it, so any Service of the pod counts unless it leads only to an exporter.
