@@ -138,7 +138,7 @@ fn a_check_of_the_manifests_does_not_pass_a_redis_that_never_started(#[case] ima
     let config = "systems: {own: {features: own.feature, manifests: all.yaml}}";
     let repository =
         Repository::of(&[("all.yaml", &compose(image, fields)), ("own.feature", &feature), ("redis-conformance.yaml", config)]);
-    repository.run("verify own").is(4, &["not tested: OWN-1"]);
+    repository.run("verify own").is(4, &["not tested (exit 4): OWN-1"]);
 }
 
 #[rstest]
