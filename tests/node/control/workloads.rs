@@ -1,8 +1,11 @@
 //! Deployments, StatefulSets, DaemonSets, Jobs and bare pods.
 
-use super::scene::{Scene, claim, key, name, pod, service, workload};
+use super::scene::{Scene, claim, key, name, of, pod, service, workload};
 use anyhow::{Result, ensure};
-use redis_conformance::target::Kill;
+use redis_conformance::{
+    target::{Kill, TargetError},
+    wait::{Look, Until},
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -262,8 +265,8 @@ async fn a_bare_pod_is_not_made_again() -> Result<()> {
 
 async fn a_deleted_pod_gets_its_grace_and_a_forced_one_does_not() -> Result<()> {
     let scene = Scene::new().await?;
-    // A shell as first process notices no SIGTERM without a trap.
-    let spec = json!({ "terminationGracePeriodSeconds": 2, "containers": [{ "name": "redis", "image": "redis:7", "command": ["sh", "-c", "while true; do sleep 0.1; done"] }] });
+    // A shell as first process notices no SIGTERM without a trap. The grace is above the kubelet's minimum of 2 s.
+    let spec = json!({ "terminationGracePeriodSeconds": 3, "containers": [{ "name": "redis", "image": "redis:7", "command": ["sh", "-c", "while true; do sleep 0.1; done"] }] });
     scene.put(&[pod("slow", spec.clone()), pod("forced", spec)]).await?;
     scene.ready_pod("slow").await?;
     scene.ready_pod("forced").await?;
@@ -271,8 +274,18 @@ async fn a_deleted_pod_gets_its_grace_and_a_forced_one_does_not() -> Result<()> 
     ensure!(scene.get(&key("Pod", "forced")).await?.is_none());
     let begun = std::time::Instant::now();
     scene.delete(&key("Pod", "slow"), None).await?;
+    // The grace ends with the process. Removing its files and its network comes later, and waits for the disk and for other tests.
+    let wait = Until::within(Duration::from_secs(10)).every(Duration::from_millis(20));
+    wait.met("the process to end", || async {
+        match scene.process(&of("slow", "redis")).await {
+            Ok(process) => Ok(Look::NotYet(format!("{process:?}"))),
+            Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
+            Err(error) => Err(anyhow::Error::from(error)),
+        }
+    })
+    .await?;
+    ensure!((3000..5000).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
     scene.until_gone("Pod", "slow", 10).await?;
-    ensure!((1900..4000).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
     scene.end().await
 }
 
