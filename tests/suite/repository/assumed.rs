@@ -157,6 +157,26 @@ fn a_published_sentinel_exposes_redis(#[case] port: &str, #[case] exit: i32, #[c
     verify(&(compose("redis:7.0", "") + &sentinel), CLOSED, "").is(exit, &[words]);
 }
 
+#[rstest]
+#[case::an_address("127.0.0.2", 1)]
+#[case::another_redis("cache", 0)]
+fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[case] exit: i32) {
+    let start = format!("echo sentinel monitor main {master} 6379 1 >/tmp/s.conf; exec redis-sentinel /tmp/s.conf");
+    let sentinel = format!("  sentinel: {{image: 'redis:7.0', command: [sh, -c, '{start}'], ports: ['26379:26379']}}\n");
+    let manifests = compose("redis:7.0", "") + &sentinel + "  cache: {image: 'redis:7.0'}\n";
+    let steps = CLOSED.replace("the manifests", r#"Redis "redis" runs"#);
+    verify(&manifests, &steps, "").is(exit, &[if exit == 1 { "sentinel publishes its port" } else { "OWN-1" }]);
+}
+
+#[rstest]
+#[case("ports: ['6379:6379']", 1, "redis publishes its port")]
+#[case("network_mode: host", 1, "uses the network of its host")]
+#[case("ports: ['80:80']", 0, "OWN-1")]
+fn a_shared_network_exposes_redis(#[case] fields: &str, #[case] exit: i32, #[case] words: &str) {
+    let manifests = compose("redis:7.0", "network_mode: 'service:web'") + &format!("  web: {{image: nginx, {fields}}}\n");
+    verify(&manifests, CLOSED, "").is(exit, &[words]);
+}
+
 #[test]
 fn what_a_stand_in_lacks_to_start_is_a_record() {
     let repository = Repository::of(&[("compose.yaml", &compose("redis:7.0", "command: --loadmodule /usr/lib/none.so"))]);

@@ -406,12 +406,23 @@ impl Project {
             || map(&self.model, "/services").values().any(|service| fields.iter().any(|field| !service["deploy"][field].is_null()))
     }
 
+    /// The service whose network and published ports this one uses.
+    fn network_owner<'n>(&'n self, name: &'n str) -> &'n str {
+        text(&self.model["services"][name], "/network_mode").strip_prefix("service:").unwrap_or(name)
+    }
+
+    /// Each entry of `ports` that opens this port of the service to other machines.
+    fn open_ports(&self, name: &str, port: u16) -> Vec<(Port, Place)> {
+        let owner = self.network_owner(name);
+        let entries = list(&self.model["services"][owner], "/ports").iter().flat_map(Port::all);
+        let open = entries.filter(|entry| entry.target == port && entry.is_open);
+        open.map(|entry| (entry, self.place(owner, "ports", &port.to_string()))).collect()
+    }
+
     fn mark_open_sentinel(&self, set: &mut ManifestSet, sentinel: &crate::manifest::roles::Server) {
         let Some(object) = set.objects.iter_mut().find(|object| object.key() == sentinel.id.workload) else { return };
-        let name = object.service_name().to_owned();
-        let mut ports = list(&self.model["services"][&name], "/ports").iter().flat_map(Port::all);
-        if ports.any(|entry| entry.target == sentinel.port && entry.is_open) {
-            object.places.insert(OPEN_SENTINEL_PORT.to_owned(), self.place(&name, "ports", &sentinel.port.to_string()));
+        if let Some((_, place)) = self.open_ports(object.service_name(), sentinel.port).pop() {
+            object.places.insert(OPEN_SENTINEL_PORT.to_owned(), place);
         }
     }
 
@@ -438,13 +449,13 @@ impl Project {
             }
         }
         storage::give_owner_of_image(object, redis);
-        for open in list(service, "/ports").iter().flat_map(Port::all).filter(|entry| entry.target == port && entry.is_open) {
+        for (open, entry) in self.open_ports(&name, port) {
             let words = format!(
                 "port {port} of {name} is open to every machine that reaches this host: write `127.0.0.1:{0}:{port}`, or remove it if only services of this file use it",
                 open.published
             );
-            set.remarks.push((place("ports", &port.to_string()), words));
-            object.places.insert(OPEN_PORT.to_owned(), place("ports", &port.to_string()));
+            set.remarks.push((entry.clone(), words));
+            object.places.insert(OPEN_PORT.to_owned(), entry);
         }
         if text(service, "/network_mode") == "host" {
             let words = format!("port {port} of {name} is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`");

@@ -127,8 +127,9 @@ impl Project {
                 marks.entry(other).or_default().push((AWAITED.to_owned(), self.place(name, "depends_on", other)));
             }
             let mode = text(service, "/network_mode");
-            if mode == HOST_MODE {
-                marks.entry(name).or_default().push((ON_HOST.to_owned(), self.place(name, "network_mode", "")));
+            let owner = self.network_owner(name);
+            if text(&self.model["services"][owner], "/network_mode") == HOST_MODE {
+                marks.entry(name).or_default().push((ON_HOST.to_owned(), self.place(owner, "network_mode", "")));
             }
             for sharing in
                 mode.strip_prefix("service:").into_iter().chain((mode == HOST_MODE || mode.contains(':')).then_some(name.as_str()))

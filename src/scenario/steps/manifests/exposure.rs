@@ -1,7 +1,7 @@
 //! Steps about who can reach Redis from outside the cluster, by the manifests.
 
 use crate::{
-    manifest::{ManifestSet, Object, Roles, Workload},
+    manifest::{ManifestSet, Object, Roles, Workload, roles::Server},
     rules::{Exposure, loopback_bind, push_new},
     scenario::steps::{Failure, Step, World, stage::services::services},
     survival::run::peers,
@@ -16,11 +16,18 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     let mut workloads = [vec![redis.workload.clone()], world.other_redis()?].concat();
     for (sentinel, _) in peers(&roles, &redis.role).into_iter().filter(|(_, is_sentinel)| *is_sentinel) {
         // If the scenario names its Redis, the Sentinels of another one do not count.
-        if world.stage.case.redis.is_none() || sentinel.names_as_master(&redis.role.server) {
+        if world.stage.case.redis.is_none() || !monitors_only_others(sentinel, &redis.role.server, &roles) {
             push_new(&mut workloads, sentinel.id.workload.clone());
         }
     }
     Failure::all(workloads.iter().filter_map(|key| set.get(key)).filter_map(|object| is_not_exposed(&set, &roles, object).err()))
+}
+
+/// Whether the manifests show what the Sentinel monitors, and that is neither this Redis nor its master.
+fn monitors_only_others(sentinel: &Server, redis: &Server, roles: &Roles) -> bool {
+    let servers = roles.redis.iter().map(|other| &other.server);
+    let monitored: Vec<_> = servers.filter(|other| other.id.workload == sentinel.id.workload || sentinel.names_as_master(other)).collect();
+    !monitored.is_empty() && monitored.iter().all(|other| other.id != redis.id && !redis.names_as_master(other))
 }
 
 fn is_not_exposed(set: &ManifestSet, roles: &Roles, object: &Object) -> Step {
