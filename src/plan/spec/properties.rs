@@ -55,6 +55,8 @@ pub(crate) enum Property {
     SendsRequest,
     /// The run knows each of its writes, and can read them back.
     RecordsWrites,
+    /// It is a check that sends any command, which may write.
+    MayWrite,
 
     /// Its last argument may say how long it takes.
     Lasts,

@@ -17,6 +17,7 @@ use cucumber::{
     given, then,
 };
 
+declare!(redis_answers: MayWrite);
 /// Asks the master, or with `CONFIG` and `ACL` each master. A list has spaces between its items; an error counts by its first word.
 #[given(expr = "Redis answers {string} with {string}")]
 #[then(expr = "Redis answers {string} with {string}")]

@@ -110,12 +110,15 @@ impl ChecksLeft {
     fn of(steps: &[gherkin::Step], first: usize) -> Self {
         let mut left = Self { follows_own_writes: steps.iter().take(first).any(may_write_own_data), ..Self::default() };
         let required = steps.iter().take_while(|step| !Property::BeginsRecommendations.is_of(step));
+        let mut expects_total_loss = false;
         for step in required.skip(first).filter(|step| step.ty == gherkin::StepType::Then || !has_function(step)) {
-            if Property::ChecksWrites.first_argument(step) == Some("all") {
+            expects_total_loss |= Property::ChecksWrites.first_argument(step) == Some("all");
+            // That step speaks only of the recorded writes.
+            if expects_total_loss && !left.follows_own_writes {
                 break;
             }
             let bound = bound_on_loss(step);
-            left.tighten(bound);
+            left.tighten(bound.filter(|_| !expects_total_loss));
             left.has_unknown |= bound.is_none() && !Property::IgnoresData.is_of(step) && !Property::OnlyReads.is_of(step);
         }
         left
@@ -130,7 +133,7 @@ fn may_write_own_data(step: &gherkin::Step) -> bool {
     use Property::{InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites, StartsRedis};
     let is_known = [StartsRedis, InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites].iter().any(|known| known.is_of(step));
     let is_built_in_check = step.ty == gherkin::StepType::Then && has_function(step);
-    !is_known && !is_built_in_check
+    Property::MayWrite.is_of(step) || !(is_known || is_built_in_check)
 }
 
 /// The time whose writes this step allows to be lost; `None` if it sets no bound.
@@ -275,6 +278,13 @@ mod tests {
     #[case(r#"the tenant "a" is registered at the "postgres" server"#, true)]
     fn a_step_may_write_data_unless_it_is_known(#[case] text: &str, #[case] expected: bool) {
         assert_eq!(may_write_own_data(&step(gherkin::StepType::Given, text)), expected);
+    }
+
+    #[rstest]
+    fn a_write_of_a_check_is_unread_too(#[values("Redis recovers within 5 seconds", "all acknowledged writes are lost")] stalled: &str) {
+        let texts = [r#"Redis answers "SET a 1" with "OK""#, stalled, r#"Redis answers "GET a" with "1""#];
+        let left = ChecksLeft::of(&texts.map(|text| step(gherkin::StepType::Then, text)), 1);
+        assert_eq!(writes_of(recorded("control-single.pod-deleted"), &left), Writes::Unknown(Doubt::UnreadAttempt));
     }
 
     #[test]
