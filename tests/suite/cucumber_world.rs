@@ -77,3 +77,13 @@ async fn a_failure_is_at_its_own_step(#[case] steps: &str, #[case] step: &str, #
     let failure = failure(steps).await.expect("it fails");
     assert!(failure.starts_with(step) && failure.contains(words), "{failure}");
 }
+
+#[tokio::test]
+async fn a_partial_request_fails_although_only_our_code_checks_it() {
+    let steps = r#"Given Redis runs
+        When "EVAL 'return redis.call([[MSET]], [[k1]], 1, [[k]] .. string.char(255), 2)' 0" is sent to the master
+        And "GET $KEY" is sent to Redis for each key that matches "k*"
+        Then our code reads "1""#;
+    let failure = failure(steps).await.expect("it fails");
+    assert!(failure.contains("holds in part: some keys"), "{failure}");
+}

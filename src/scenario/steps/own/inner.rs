@@ -73,7 +73,7 @@ pub(super) async fn run_steps(world: &mut World, due: &[gherkin::Step], later: &
     Arc::make_mut(&mut case.scenario).steps.insert(first, steps.clone());
     if case.manner() != world.stage.case.manner() {
         let text = due.iter().chain(later).map(written).collect::<Vec<_>>().join("\n");
-        let remedy = "tag the scenario @disruptive; a fixture can do it only on the target local";
+        let remedy = "tag the scenario @disruptive; a fixture can do it only on the targets local and docker";
         return Err(Failure::broken(format!("{text:?} disturbs everything on the cluster; {remedy}")));
     }
     world.stage.case = case;

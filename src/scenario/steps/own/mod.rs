@@ -108,9 +108,10 @@ async fn reply_to(world: &mut World, ask: Ask) -> Step<Reply> {
             reply_to_steps(world, &parse_steps(&text).map_err(Failure::broken)?, &[]).await?
         }
         Ask::StepBefore { step, later } => {
+            let is_last_built_in = later.iter().all(Option::is_none);
             let steps = inner::restore_steps(world, step, later)?;
             let reply = reply_to_steps(world, &steps[..1], &steps[1..]).await?;
-            if steps[0].ty == Keyword::Then {
+            if steps[0].ty == Keyword::Then || is_last_built_in {
                 inner::require_complete(world)?;
             }
             reply
