@@ -26,6 +26,8 @@ use Field::{Done, Harmless, Recorded, Refused};
 
 const NO_TLS: &str = "probes over TLS are not made here";
 const HOST: &str = "a pod here never shares the machine's own namespaces";
+/// For a team's crate, which may build us with a later API.
+const NEWER: Field = Refused("fields that are newer than Kubernetes 1.34 are not supported here");
 
 /// Fields of a pod's spec; a line holds for all beneath it unless a longer one says otherwise.
 const POD: &[(&str, Field)] = &[
@@ -109,6 +111,7 @@ const CONTAINER: &[(&str, Field)] = &[
     ("restartPolicy", Done),
     ("restartPolicyRules", Refused("rules for restarts by exit code are not followed here")),
     ("volumeMounts", Done),
+    ("volumeMounts[].bindMountOptions", NEWER),
     ("volumeMounts[].mountPropagation", Harmless),
     ("volumeMounts[].recursiveReadOnly", Harmless),
     ("volumeDevices", Refused("there are no block devices here")),
@@ -124,12 +127,15 @@ const CONTAINER: &[(&str, Field)] = &[
     ("livenessProbe", Done),
     ("livenessProbe.grpc", Refused("probes over gRPC are not made here")),
     ("livenessProbe.httpGet.scheme", Refused(NO_TLS)),
+    ("livenessProbe.httpGet.protocol", NEWER),
     ("readinessProbe", Done),
     ("readinessProbe.grpc", Refused("probes over gRPC are not made here")),
     ("readinessProbe.httpGet.scheme", Refused(NO_TLS)),
+    ("readinessProbe.httpGet.protocol", NEWER),
     ("startupProbe", Done),
     ("startupProbe.grpc", Refused("probes over gRPC are not made here")),
     ("startupProbe.httpGet.scheme", Refused(NO_TLS)),
+    ("startupProbe.httpGet.protocol", NEWER),
     ("securityContext.runAsUser", Done),
     ("securityContext.runAsGroup", Done),
     ("securityContext.runAsNonRoot", Done),
@@ -155,16 +161,26 @@ const CONTAINER: &[(&str, Field)] = &[
 const VOLUME: &[(&str, Field)] = &[
     ("name", Done),
     ("configMap", Done),
+    ("configMap.defaultUser", NEWER),
+    ("configMap.items[].user", NEWER),
     ("secret", Done),
+    ("secret.defaultUser", NEWER),
+    ("secret.items[].user", NEWER),
     ("emptyDir", Done),
+    ("emptyDir.mode", NEWER),
     ("persistentVolumeClaim", Done),
     ("ephemeral", Done),
     ("hostPath", Done),
     ("downwardAPI", Done),
+    ("downwardAPI.defaultUser", NEWER),
+    ("downwardAPI.items[].user", NEWER),
     ("projected.defaultMode", Done),
     ("projected.sources[].configMap", Done),
+    ("projected.sources[].configMap.items[].user", NEWER),
     ("projected.sources[].secret", Done),
+    ("projected.sources[].secret.items[].user", NEWER),
     ("projected.sources[].downwardAPI", Done),
+    ("projected.sources[].downwardAPI.items[].user", NEWER),
     ("projected.sources[].serviceAccountToken", Refused("there is no API server that would take a token here")),
     ("projected.sources[].clusterTrustBundle", Refused("there is no API server with bundles here")),
 ];
@@ -320,6 +336,9 @@ mod tests {
     #[rstest]
     #[case(json!({ "hostNetwork": true }), Some("spec.hostNetwork"))]
     #[case(json!({ "hostNetwork": false }), None)]
+    #[case(json!({ "volumes": [{ "name": "a", "emptyDir": { "mode": 448 } }] }), Some("emptyDir.mode"))]
+    #[case(json!({ "volumes": [{ "name": "a", "secret": { "items": [{ "key": "a", "user": 1 }] } }] }), Some("items.0.user"))]
+    #[case(json!({ "volumes": [{ "name": "a", "secret": { "items": [{ "key": "a", "mode": 256 }] } }] }), None)]
     #[case(json!({ "securityContext": { "fsGroup": 999, "sysctls": [] } }), None)]
     #[case(json!({ "securityContext": { "sysctls": [{ "name": "net.core.somaxconn", "value": "1024" }] } }), Some("spec.securityContext.sysctls"))]
     #[case(json!({ "containers": [{ "name": "a", "readinessProbe": { "grpc": { "port": 1 } } }] }), Some("spec.containers.0.readinessProbe.grpc"))]
