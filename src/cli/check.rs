@@ -181,7 +181,8 @@ impl Checker<'_> {
                     let runtime = runtime()?;
                     for finding in &mut findings {
                         let Some(redis) = rules::concerned(&roles, finding).next() else { continue };
-                        let facts = rules::Facts { set: &index, roles: &roles, redis, usage: &usage(&applications, redis) };
+                        let usage = usage(&applications, redis);
+                        let facts = rules::Facts::new(&index, &roles, redis, &usage);
                         let of_values = runtime.block_on(rules::advise_values(&facts, &releases, finding, &redactor));
                         finding.move_to(of_values);
                     }

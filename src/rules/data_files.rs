@@ -45,9 +45,9 @@ pub(super) fn append_only(server: &Server) -> Vec<String> {
 
 impl DataFiles {
     /// These files in a directory of the server; `None` if the container of the script does not mount them.
-    pub(super) fn named(facts: &Facts<'_>, server: &Server, directory: &str, names: &[String], script: &Script<'_>) -> Option<Self> {
+    pub(super) fn named(facts: &Facts<'_>, server: &Server, directory: &str, names: &[String], script: &Script) -> Option<Self> {
         let own = facts.container(server)?;
-        let container = &script.container;
+        let container = &script.container(own.workload)?;
         let paths: Vec<PathBuf> = names.iter().filter_map(|name| own.path_in(container, &format!("{directory}/{name}"))).collect();
         let of_image = if container.image().is_official() { "/data" } else { "/" };
         let working_directory = container.json["workingDir"].as_str().unwrap_or(of_image).into();
@@ -55,7 +55,7 @@ impl DataFiles {
     }
 
     /// All data files of the Redis under test.
-    pub(super) fn all(facts: &Facts<'_>, script: &Script<'_>) -> Option<Self> {
+    pub(super) fn all(facts: &Facts<'_>, script: &Script) -> Option<Self> {
         let server = &facts.redis.server;
         let mut names = append_only(server);
         names.push(server.config.value("dbfilename").unwrap_or("dump.rdb").to_owned());

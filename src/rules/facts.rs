@@ -15,6 +15,7 @@ use crate::{
     },
     verdicts::finding::Finding,
 };
+use std::sync::{Arc, OnceLock};
 
 /// The manifests of one run.
 pub(crate) struct Facts<'a> {
@@ -23,9 +24,15 @@ pub(crate) struct Facts<'a> {
     /// The Redis under test.
     pub(crate) redis: &'a roles::Redis,
     pub(crate) usage: &'a Usage,
+    /// The scripts of the Redis under test, which many rules ask for.
+    own_scripts: OnceLock<Arc<[Script]>>,
 }
 
 impl<'a> Facts<'a> {
+    pub(crate) fn new(set: &'a Index<'a>, roles: &'a Roles, redis: &'a roles::Redis, usage: &'a Usage) -> Self {
+        Self { set, roles, redis, usage, own_scripts: OnceLock::new() }
+    }
+
     /// The server in this container, else the first of the workload, else the Redis under test.
     pub(super) fn server(&self, workload: &str, container: &str) -> &'a Server {
         let servers = self.roles.servers().filter(|server| server.id.workload.to_string() == workload);
@@ -103,8 +110,9 @@ impl<'a> Facts<'a> {
     }
 
     /// What the init containers of a server run, and then its own container.
-    pub(super) fn scripts(&self, server: &Server) -> Vec<Script<'a>> {
-        self.container(server).map(|container| Script::up_to(self.set, &container)).unwrap_or_default()
+    pub(super) fn scripts(&self, server: &Server) -> Arc<[Script]> {
+        let read = || Arc::<[Script]>::from(self.container(server).map(|own| Script::up_to(self.set, &own)).unwrap_or_default());
+        if server.id == self.redis.server.id { Arc::clone(self.own_scripts.get_or_init(read)) } else { read() }
     }
 
     /// Whether such a command runs, or may run, when the pod of a server starts.

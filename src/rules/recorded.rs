@@ -35,12 +35,8 @@ async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
         let (set, observation) = (ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set"), recorded(name, event));
         let (roles, checked) = (Roles::of(&set), check(&observation));
         assert!(checked.undecided.is_none() && fate.split(' ').any(|fate| checked.fate.to_string() == fate), "{case}: {checked:#?}");
-        let mut findings = diagnose(
-            &Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() },
-            &observation,
-            &checked.symptoms,
-        )
-        .findings;
+        let mut findings =
+            diagnose(&Facts::new(&Index::of(&set), &roles, &roles.redis[0], &Usage::default()), &observation, &checked.symptoms).findings;
         let has_capitals =
             checked.fate >= Fate::Loses || checked.recovered == Some(false) || checked.failovers.iter().any(|one| one.two_masters);
         assert!(!has_capitals || findings.iter().any(|finding| finding.basis == Basis::Observed), "{case}: the row has no finding");
@@ -62,7 +58,9 @@ async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
 async fn findings(name: &str, observation: &Observation) -> Vec<Finding> {
     let set = ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set");
     let roles = Roles::of(&set);
-    let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+    let index = Index::of(&set);
+    let usage = Usage::default();
+    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
     diagnose(&facts, observation, &check(observation).symptoms).findings
 }
 
@@ -70,7 +68,9 @@ async fn findings(name: &str, observation: &Observation) -> Vec<Finding> {
 async fn sentinels_that_count_too_many_for_a_step_count_dead_ones() {
     let set = ManifestSet::load(&Path::new(FOLDER).join("sentinel-ghosts")).await.expect("a set");
     let (roles, symptom) = (Roles::of(&set), Symptom { kind: SymptomKind::Miscounts, severity: Severity::Error, text: String::new() });
-    let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+    let index = Index::of(&set);
+    let usage = Usage::default();
+    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
     let mut findings = diagnose(&facts, &recorded("sentinel-ghosts", "failover"), &[symptom]).findings;
     findings.retain(|finding| finding.severity == Severity::Error);
     assert_eq!(findings.iter().map(|finding| finding.id.as_str()).collect::<Vec<_>>(), ["sentinel-counts-dead-peers"]);
@@ -144,7 +144,8 @@ async fn check_and_verify_agree_on_what_the_files_decide() {
         let errors = |findings: Vec<Finding>| -> BTreeSet<String> {
             findings.into_iter().filter(|finding| finding.severity == Severity::Error).map(|finding| finding.id).collect()
         };
-        let facts = Facts { set: &index, roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+        let usage = Usage::default();
+        let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
         let observed = errors(diagnose(&facts, &observation, &check(&observation).symptoms).findings);
         let all = super::check(&index, &roles, |_| Usage::default());
         decided += all.iter().filter(|finding| observed.contains(&finding.id)).count();
@@ -266,9 +267,7 @@ async fn a_failover_that_passes_by_luck_warns_of_the_fixed_master() {
     for (name, warns) in [("down-is-readiness", true), ("control-sentinel", false)] {
         let set = ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set");
         let roles = Roles::of(&set);
-        let findings =
-            diagnose(&Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() }, &passed, &[])
-                .findings;
+        let findings = diagnose(&Facts::new(&Index::of(&set), &roles, &roles.redis[0], &Usage::default()), &passed, &[]).findings;
         assert_eq!(findings.iter().any(|finding| finding.id == "second-master"), warns, "{name}");
     }
 }
@@ -283,7 +282,9 @@ async fn two_masters_are_reported_without_a_lost_write(#[case] setting: &str, #[
     observation.shards[0].config.insert(setting.into(), value.into());
     let set = ManifestSet::load(&Path::new(FOLDER).join("control-sentinel")).await.expect("a set");
     let roles = Roles::of(&set);
-    let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+    let index = Index::of(&set);
+    let usage = Usage::default();
+    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
     let findings = diagnose(&facts, &observation, &[]).findings;
     assert_eq!(findings.iter().map(|finding| finding.id.as_str()).filter(|id| id.starts_with("split-brain")).collect::<Vec<_>>(), [id]);
 }

@@ -95,7 +95,7 @@ fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Diagnosis 
     let severity = |kind| if kinds.last() == Some(kind) { Severity::Error } else { Severity::Warning };
     let symptoms: Vec<_> = kinds.iter().map(|kind| Symptom { kind: kind.clone(), severity: severity(kind), text: "seen".into() }).collect();
     diagnose(
-        &Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() },
+        &Facts::new(&Index::of(&set), &roles, &roles.redis[0], &Usage::default()),
         &serde_json::from_value(observation).unwrap(),
         &symptoms,
     )
@@ -329,7 +329,9 @@ fn the_tags_warn_only_of_files_that_would_be_refused(#[case] old: &str, #[case] 
         ManifestSet::parse(&format!("{{apiVersion: v1, kind: Pod, metadata: {{name: redis}}, spec: {spec}}}"), "r.yaml").unwrap()
     });
     let roles = Roles::of(&new);
-    let facts = Facts { set: &Index::of(&new), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+    let index = Index::of(&new);
+    let usage = Usage::default();
+    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
     assert_eq!(ids(&of_tags(&facts, Roles::of(&old).redis.first())) == ["data-format-unreadable"], warns);
 }
 

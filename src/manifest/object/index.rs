@@ -6,7 +6,10 @@ use crate::{
     manifest::{ManifestSet, Object, ObjectKey, Workload, object::selector},
 };
 use serde_json::Value;
-use std::collections::HashMap;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::OnceLock,
+};
 
 /// The label by which a Service selects one pod of a StatefulSet. No template has it.
 pub(in crate::manifest) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
@@ -22,6 +25,8 @@ pub(crate) struct Index<'s> {
     /// Where the files of its places begin, for a repair that reads one.
     pub(crate) root: &'s Root,
     pub(in crate::manifest) plugin_policies: Vec<&'s Object>,
+    /// The names of the variables of Services, by namespace. Few containers ask for one.
+    pub(in crate::manifest) service_variables: OnceLock<HashMap<String, HashSet<String>>>,
     positions: HashMap<Key<'s>, usize>,
     /// By kind and namespace.
     kinds: HashMap<(&'s str, &'s str), Vec<&'s Object>>,
@@ -40,7 +45,7 @@ impl<'s> Index<'s> {
         let (positions, kinds) = (HashMap::with_capacity(count), HashMap::with_capacity(count));
         let (workloads, selectors) = (HashMap::with_capacity(count / 2), HashMap::with_capacity(count / 2));
         let plugin_policies = all.objects.iter().filter(|object| object.is_plugin_policy()).collect();
-        let mut index = Self { all, root, plugin_policies, positions, kinds, workloads, selectors };
+        let mut index = Self { all, root, plugin_policies, service_variables: OnceLock::new(), positions, kinds, workloads, selectors };
         for (position, object) in all.objects.iter().enumerate() {
             let key @ (kind, namespace, _) = object.borrowed_key();
             index.positions.entry(key).or_insert(position);

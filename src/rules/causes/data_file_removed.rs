@@ -48,7 +48,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let server = context.server();
     let mut names = if shard.persistence.append_only { data_files::append_only(server) } else { Vec::new() };
     names.push(file.to_owned());
-    let files = |script: &Script<'_>| DataFiles::named(context.facts, server, directory, &names, script);
+    let files = |script: &Script| DataFiles::named(context.facts, server, directory, &names, script);
     let removal = context.facts.scripts(server).iter().find_map(|script| first_with(Effect::Moves, script, &files(script)?));
     let is_gone = if shard.persistence.append_only {
         proof.is_some() || listed(&shard.files_before) && removal.is_some()
@@ -85,6 +85,6 @@ fn removal(facts: &Facts<'_>) -> Option<Command> {
 }
 
 /// The first command that has at least this effect on the files.
-fn first_with(effect: Effect, script: &Script<'_>, files: &DataFiles) -> Option<Command> {
+fn first_with(effect: Effect, script: &Script, files: &DataFiles) -> Option<Command> {
     script.at_start().chain(&script.pre_stop).find(|command| files.effect_of(command) >= effect).cloned()
 }

@@ -88,7 +88,8 @@ fn race(facts: &Facts<'_>) -> Option<Explanation> {
     let monitors = facts.sentinels().into_iter().flat_map(|sentinel| &sentinel.monitors);
     let down_after_ms = monitors.map(|monitor| monitor.down_after).max().unwrap_or(0);
     // Init containers do not run again when a container restarts.
-    let own = facts.scripts(&facts.redis.server).pop()?;
+    let scripts = facts.scripts(&facts.redis.server);
+    let own = scripts.last()?;
     let is_ordered = own.at_start().any(|command| may_sleep_longer(command, down_after_ms) || super::second_master::is_question(command));
     (!is_ordered).then(|| found.of_event(Event::ContainerKilled))
 }

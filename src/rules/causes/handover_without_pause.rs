@@ -59,7 +59,8 @@ fn in_pod(facts: &Facts<'_>, server: &Server, find: impl Fn(&Server) -> Option<P
 
 /// The line of a hook or a trap that asks for a failover.
 fn failover_command(facts: &Facts<'_>, server: &Server) -> Option<Place> {
-    let script = facts.scripts(server).pop()?;
+    let scripts = facts.scripts(server);
+    let script = scripts.last()?;
     let command = script.pre_stop.iter().chain(script.at_start()).find(|command| command.is_given("sentinel failover"))?;
     Some(command.place.clone())
 }

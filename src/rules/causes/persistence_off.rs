@@ -54,8 +54,9 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 /// Whether Redis or its hook may write a snapshot when the pod stops.
 fn may_save(facts: &Facts<'_>) -> bool {
     let is_unread = |command: &Command| !command.is_followed && command.program().ends_with("sh");
-    let mut hook = facts.scripts(&facts.redis.server).into_iter().flat_map(|script| script.pre_stop);
-    facts.has_shutdown_flag("save") || hook.any(|command| command.is_given("save") || command.is_given("bgsave") || is_unread(&command))
+    let scripts = facts.scripts(&facts.redis.server);
+    let mut hook = scripts.iter().flat_map(|script| &script.pre_stop);
+    facts.has_shutdown_flag("save") || hook.any(|command| command.is_given("save") || command.is_given("bgsave") || is_unread(command))
 }
 
 /// Turns the append-only file on, unless Redis would then ignore a backup that the manifests restore.

@@ -103,7 +103,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// A new id at a known address replaces the old one.
 fn announces_name(facts: &Facts<'_>, server: &Server) -> bool {
-    let mut lines = facts.scripts(server).into_iter().flat_map(|script| script.lines_with("sentinel announce-ip"));
+    let scripts = facts.scripts(server);
+    let mut lines = scripts.iter().flat_map(|script| script.lines_with("sentinel announce-ip"));
     lines.any(|line| line.to_lowercase().contains("name") && !has_words(&line, "hostname i"))
 }
 

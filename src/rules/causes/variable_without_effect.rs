@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{
-        Edit, Source,
+        Edit, Source, Workload,
         roles::{Script, Variable},
     },
     rules::{Facts, Rule, explanation::Explanation},
@@ -51,16 +51,17 @@ fn ignored(facts: &Facts<'_>) -> Vec<(Variable, &'static str)> {
         let is_default = matches!(variable.value.as_deref(), Some("" | "no" | "master" | "6379"));
         let is_set =
             server.config.setting(setting).is_some() || server.config.unknown(setting).is_some() || setting == "requirepass" && has_users;
-        let is_ignored = !is_default && !is_set && !facts.scripts(server).iter().any(|script| uses(script, name));
+        let is_ignored = !is_default && !is_set && !facts.scripts(server).iter().any(|script| uses(container.workload, script, name));
         is_ignored.then_some((variable, setting))
     };
     facts.set.environment(&container).into_iter().filter_map(with_setting).collect()
 }
 
 /// Whether Kubernetes, a command or a template takes the value of the variable.
-fn uses(script: &Script<'_>, name: &str) -> bool {
+fn uses(workload: Workload<'_>, script: &Script, name: &str) -> bool {
+    let Some(container) = script.container(workload) else { return false };
     let reference = format!("$({name})");
-    let mut words = ["command", "args"].into_iter().flat_map(|field| script.container.items(field)).filter_map(|(_, word)| word.as_str());
+    let mut words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
     let mut variables = script.at_start().chain(&script.pre_stop).flat_map(|command| &command.variables);
     words.any(|word| word.contains(&reference)) || variables.any(|variable| variable == name) || !script.lines_with(name).is_empty()
 }

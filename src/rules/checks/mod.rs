@@ -26,7 +26,7 @@ pub(crate) fn check(set: &Index<'_>, roles: &Roles, usage: impl Fn(&Redis) -> Us
 pub(crate) fn predict(set: &Index<'_>, roles: &Roles, usage: impl Fn(&Redis) -> Usage) -> (Vec<Finding>, Vec<Outlook>) {
     let (ends, all) = (Ends::of(set, roles), Vec::from_iter(roles.redis.iter().map(|redis| (redis, usage(redis)))));
     let of_each = on_all_cores(&all, |(redis, usage)| {
-        let (facts, mut predicted) = (Facts { set, roles, redis, usage }, Vec::new());
+        let (facts, mut predicted) = (Facts::new(set, roles, redis, usage), Vec::new());
         let is_running = redis.server.replicas != Some(0);
         let loose = ends.loose(redis);
         for rule in Rule::all().filter(|_| is_running) {

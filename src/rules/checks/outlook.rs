@@ -145,7 +145,7 @@ fn doubts(facts: &Facts<'_>, object: &Object, needs_last_save: bool) -> impl Ite
     let mount = object.at(&data.mount).unwrap_or(&Value::Null);
     let has_own_names = ["dbfilename", "appendfilename", "appenddirname"].iter().any(|name| server.config.unknown(name).is_some());
     let scripts = facts.scripts(server);
-    let has_init = !object.is_of_compose() && scripts.iter().any(|script| script.container.init && may_change_data(facts, script));
+    let has_init = !object.is_of_compose() && scripts.iter().any(|script| script.is_init && may_change_data(facts, script));
     // The scripts of other images call programs of those images.
     let own = scripts.last().filter(|_| server.id.image.is_official());
     let may_skip_last_save = || {
@@ -169,7 +169,7 @@ fn doubts(facts: &Facts<'_>, object: &Object, needs_last_save: bool) -> impl Ite
 }
 
 /// Whether a container sees the data, and runs anything that is not known to leave it alone.
-fn may_change_data(facts: &Facts<'_>, script: &Script<'_>) -> bool {
+fn may_change_data(facts: &Facts<'_>, script: &Script) -> bool {
     let Some(files) = DataFiles::all(facts, script) else { return false };
     script.start.is_empty() || script.start.iter().any(|command| files.effect_of(command) != Effect::None)
 }

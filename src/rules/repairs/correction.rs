@@ -161,7 +161,9 @@ spec:
     fn advice(manifests: &str, correction: Correction) -> Option<Fix> {
         let set = ManifestSet::parse(manifests, "a.yaml").expect("manifests");
         let roles = Roles::of(&set);
-        let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+        let index = Index::of(&set);
+        let usage = Usage::default();
+        let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
         advised(&facts, &Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) }, None)?.fix
     }
 

@@ -53,7 +53,7 @@ fn ask<T>(set: &ManifestSet, facts: &Facts<'_>, finding: &Finding, question: imp
     let index = Index::under(set, facts.set.root);
     let roles = Roles::of_index(&index);
     let redis = concerned(&roles, finding).next()?;
-    Some(question(&Facts { set: &index, roles: &roles, redis, usage: facts.usage }))
+    Some(question(&Facts::new(&index, &roles, redis, facts.usage)))
 }
 
 pub(super) fn has(facts: &Facts<'_>, correction: &Correction) -> bool {

@@ -35,7 +35,7 @@ pub(crate) async fn repair(set: &ManifestSet, releases: &Releases, finding: &Fin
     let roles = &Roles::of_index(index);
     let redis = concerned(roles, finding).next()?;
     let usage = &Applications::of(index, roles).usage(redis, None, false);
-    values::edits(&Facts { set: index, roles, redis, usage }, releases, finding)
+    values::edits(&Facts::new(index, roles, redis, usage), releases, finding)
         .await
         .or_else(|| edits_of(Rule::with_id(&finding.id)?.repair?, index, usage, finding))
 }
@@ -56,7 +56,7 @@ pub(super) fn edits(set: &ManifestSet, usage: &Usage, finding: &Finding) -> Opti
 
 fn edits_of(repair: Repair, set: &Index<'_>, usage: &Usage, finding: &Finding) -> Option<Vec<Edit>> {
     let roles = &Roles::of_index(set);
-    concerned(roles, finding).find_map(|redis| repair(&Facts { set, roles, redis, usage }, finding).filter(|edits| !edits.is_empty()))
+    concerned(roles, finding).find_map(|redis| repair(&Facts::new(set, roles, redis, usage), finding).filter(|edits| !edits.is_empty()))
 }
 
 impl Facts<'_> {

@@ -142,7 +142,7 @@ struct Tried<'t> {
 
 impl<'t> Site<'t> {
     fn facts(&self, usage: &'t Usage) -> Facts<'t> {
-        Facts { set: self.set, roles: &self.reader.roles, redis: self.redis, usage }
+        Facts::new(self.set, &self.reader.roles, self.redis, usage)
     }
 
     /// Its workload and those of its Sentinels.

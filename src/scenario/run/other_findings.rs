@@ -35,7 +35,8 @@ pub(crate) async fn add_other_findings(verdict: &mut Verdict, subject: &Subject,
     for mut finding in not_yet_reported(subject.predictions().await, &known, is_of_guarantee) {
         let redis = rules::concerned(&roles, &finding).next();
         if let Some((releases, redis)) = subject.releases().filter(|releases| !releases.is_empty()).zip(redis) {
-            let facts = rules::Facts { set: &index, roles: &roles, redis, usage: &subject.config.usage(&applications, redis) };
+            let usage = subject.config.usage(&applications, redis);
+            let facts = rules::Facts::new(&index, &roles, redis, &usage);
             let of_values = Box::pin(rules::advise_values(&facts, releases, &mut finding, redactor)).await;
             finding.move_to(of_values);
         }

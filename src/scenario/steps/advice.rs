@@ -87,7 +87,8 @@ async fn advise_corrections(world: &World, asked: &Fix, place: Option<&Place>) -
     let roles = Roles::of(&set);
     let redis = corrected_redis(world, &roles, asked.corrections.first()?, place)?;
     let usage = stage.usage(stage.applications().ok()?.as_ref(), redis);
-    let facts = Facts { set: &Index::of(&set), roles: &roles, redis, usage: &usage };
+    let index = Index::of(&set);
+    let facts = Facts::new(&index, &roles, redis, &usage);
     let releases = stage.case.subject.releases();
     let (fix, place) = rules::advise_corrections(&facts, asked, place.cloned(), releases, stage.evidence().redactor()).await?;
     Some((Fix { corrected_redis: Some(redis.server.id.workload.to_string()), ..fix }, place))

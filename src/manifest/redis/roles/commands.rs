@@ -8,11 +8,13 @@ use super::{
     script::{Command, Launch, Parent, Reader, Runs, Word, has_words},
     service_links::ServiceLinks,
 };
-use crate::manifest::{Container, Index, object::guard::Guard};
+use crate::manifest::{Container, Index, Workload, object::guard::Guard};
 
 /// What one container runs.
-pub(crate) struct Script<'s> {
-    pub(crate) container: Container<'s>,
+pub(crate) struct Script {
+    /// The pointer of the container in its workload.
+    pointer: String,
+    pub(crate) is_init: bool,
     /// The commands of `command` and `args`, and of the scripts that these call.
     pub(crate) start: Vec<Command>,
     pub(crate) post_start: Vec<Command>,
@@ -24,19 +26,19 @@ pub(crate) struct Script<'s> {
     files: Vec<File>,
 }
 
-impl<'s> Script<'s> {
+impl Script {
     /// Reads the init containers of a pod, and then this container.
-    pub(crate) fn up_to(set: &Index<'_>, last: &Container<'s>) -> Vec<Self> {
-        let links = ServiceLinks::of(set.all);
+    pub(crate) fn up_to(set: &Index<'_>, last: &Container<'_>) -> Vec<Self> {
+        let links = ServiceLinks::of(set);
         let mut written = Written::new();
         let containers = last.workload.containers().filter(|container| container.init).chain([last.clone()]);
         containers.map(|container| Self::read(set, &links, &container, &mut written)).collect()
     }
 
     /// The commands of one container: those of its start, its hooks and its probes.
-    pub(crate) fn all_commands(set: &Index<'_>, container: &Container<'s>) -> Vec<Command> {
+    pub(crate) fn all_commands(set: &Index<'_>, container: &Container<'_>) -> Vec<Command> {
         let guard = Guard::default();
-        let links = ServiceLinks::of(set.all);
+        let links = ServiceLinks::of(set);
         let environment = environment::variables_within(&guard, set, container);
         let files = mounted::files(set, container);
         let mut written = Written::new();
@@ -49,7 +51,7 @@ impl<'s> Script<'s> {
     }
 
     /// The same, with all that an init container could prepare for it, and each mounted file read as a script.
-    pub(crate) fn possible_commands(set: &Index<'_>, last: &Container<'s>) -> Vec<Command> {
+    pub(crate) fn possible_commands(set: &Index<'_>, last: &Container<'_>) -> Vec<Command> {
         let mut commands = Vec::new();
         for container in last.workload.containers().filter(|container| container.init).chain([last.clone()]) {
             commands.extend(Self::all_commands(set, &container));
@@ -60,7 +62,7 @@ impl<'s> Script<'s> {
         commands
     }
 
-    fn read(set: &Index<'_>, links: &ServiceLinks<'_>, container: &Container<'s>, written: &mut Written) -> Self {
+    fn read(set: &Index<'_>, links: &ServiceLinks<'_>, container: &Container<'_>, written: &mut Written) -> Self {
         let guard = Guard::default();
         let environment = environment::variables_within(&guard, set, container);
         let files = mounted::files(set, container);
@@ -73,7 +75,12 @@ impl<'s> Script<'s> {
         let scripts = files.iter().filter(|file| is_script(file) && (may_run_any || is_named(file, &start)));
         let possible = scripts.flat_map(|file| commands_of_file(&mut reader, file)).collect();
         let files = files.iter().filter(|file| !is_script(file)).cloned().collect();
-        Self { container: container.clone(), start, post_start, pre_stop, possible, launches, files }
+        Self { pointer: container.pointer.clone(), is_init: container.init, start, post_start, pre_stop, possible, launches, files }
+    }
+
+    /// Its container, in the workload that it was read from.
+    pub(crate) fn container<'s>(&self, workload: Workload<'s>) -> Option<Container<'s>> {
+        workload.containers().find(|container| container.pointer == self.pointer)
     }
 
     /// All commands that run, or may run, when the container starts.

@@ -204,7 +204,7 @@ impl Roles {
     pub(crate) fn of_index(set: &Index<'_>) -> Self {
         let mut roles = Self::default();
         let mut rest: Vec<Seen<'_>> = Vec::new();
-        let links = ServiceLinks::of(set.all);
+        let links = ServiceLinks::of(set);
         let workloads: Vec<Workload<'_>> = set.all.workloads().collect();
         for (own, others) in on_all_cores(&workloads, |workload| Self::of_workload(set, &links, workload)) {
             roles.redis.extend(own.redis);

@@ -1,31 +1,26 @@
 //! The variables that Kubernetes sets for the Services of a namespace.
 
 use crate::manifest::{
-    Container, ManifestSet, Object,
+    Container, Index, Object,
     object::json::{list, text},
 };
 use serde_json::Value;
-use std::{
-    collections::{HashMap, HashSet},
-    sync::OnceLock,
-};
+use std::collections::{HashMap, HashSet};
 
 pub(super) struct ServiceLinks<'s> {
-    set: &'s ManifestSet,
-    /// The names of the variables, by namespace. Few containers ask for one.
-    names: OnceLock<HashMap<&'s str, HashSet<String>>>,
+    set: &'s Index<'s>,
 }
 
 impl<'s> ServiceLinks<'s> {
-    pub(super) fn of(set: &'s ManifestSet) -> Self {
-        Self { set, names: OnceLock::new() }
+    pub(super) fn of(set: &'s Index<'s>) -> Self {
+        Self { set }
     }
 
-    fn read(&self) -> HashMap<&'s str, HashSet<String>> {
+    fn read(&self) -> HashMap<String, HashSet<String>> {
         let mut found: HashMap<_, HashSet<_>> = HashMap::new();
-        for service in self.set.of_kind("Service") {
+        for service in self.set.all.of_kind("Service") {
             if service.str_at("/spec/clusterIP") != Some("None") && service.str_at("/spec/type") != Some("ExternalName") {
-                found.entry(service.namespace()).or_default().extend(variables(service));
+                found.entry(service.namespace().to_owned()).or_default().extend(variables(service));
             }
         }
         found
@@ -35,7 +30,7 @@ impl<'s> ServiceLinks<'s> {
     pub(super) fn service_variables<'t>(&self, container: &Container<'_>, texts: impl Iterator<Item = &'t str>) -> Vec<&'t str> {
         let workload = &container.workload;
         let is_on = || workload.object.at(&format!("{}/enableServiceLinks", workload.pod_spec())) != Some(&Value::Bool(false));
-        let names = || self.names.get_or_init(|| self.read()).get(workload.object.namespace());
+        let names = || self.set.service_variables.get_or_init(|| self.read()).get(workload.object.namespace());
         let texts = texts.filter(|text| (text.contains("_PORT") || text.contains("_SERVICE_HOST")) && is_on());
         let words = texts.flat_map(|text| text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_'));
         words.filter(|word| names().is_some_and(|names| names.contains(*word))).collect()
@@ -60,7 +55,7 @@ fn variables(service: &Object) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Workload;
+    use crate::manifest::{ManifestSet, Workload};
     use rstest::rstest;
 
     const SET: &str = "
@@ -79,6 +74,6 @@ mod tests {
         let set = ManifestSet::parse(SET, "a.yaml").expect("manifests");
         let workload = Workload::of(&set.objects[2]).expect("a pod");
         let container = workload.containers().next().expect("a container");
-        assert_eq!(ServiceLinks::of(&set).service_variables(&container, std::iter::once(script)), expected);
+        assert_eq!(ServiceLinks::of(&Index::of(&set)).service_variables(&container, std::iter::once(script)), expected);
     }
 }

@@ -429,7 +429,9 @@ fn sentinels_in_pods_of_their_own_find_no_redis_on_loopback(#[values("127.0.0.1"
 fn a_run_without_a_symptom_refutes_no_race(#[case] id: &str, #[case] example: &str, #[case] event: &str, #[case] is_kept: bool) {
     let set = set(example);
     let roles = Roles::of(&set);
-    let facts = crate::rules::Facts { set: &Index::of(&set), roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+    let index = Index::of(&set);
+    let usage = Usage::default();
+    let facts = crate::rules::Facts::new(&index, &roles, &roles.redis[0], &usage);
     let observation = serde_json::from_value(json!({"event": event})).expect("an observation");
     let diagnosis = crate::rules::diagnose(&facts, &observation, &[]);
     assert_eq!(diagnosis.findings.iter().any(|finding| finding.id == id), is_kept);

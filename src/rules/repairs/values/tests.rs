@@ -80,7 +80,8 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
     let (file, redactor) = (folder.path().join(file), Redactor::default());
     let (set, releases) = Box::pin(ManifestSet::load_with_releases(&file, &crate::manifest::LoadOptions::of_library())).await.unwrap();
     let (index, roles) = (Index::of(&set), Roles::of(&set));
-    let facts = Facts { set: &index, roles: &roles, redis: &roles.redis[0], usage: &Usage::default() };
+    let usage = Usage::default();
+    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
     let mut finding = check(&index, &roles, |_| Usage::default()).into_iter().find(|finding| finding.id == id)?;
     if writes {
         let edits = edits(&facts, &releases, &finding).await.unwrap();

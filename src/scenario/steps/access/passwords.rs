@@ -203,7 +203,9 @@ async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
     world.stage.evidence().secret(password);
     world.stage.apply_changed(".", |stage, set| stage.password_source().map(|old| replace_password(set, &old.value, password))).await?;
     let (set, roles, redis) = (world.stage.set()?, world.stage.roles()?, world.stage.redis()?.role);
-    let facts = Facts { set: &Index::of(&set), roles: &roles, redis: &redis, usage: &Usage::default() };
+    let index = Index::of(&set);
+    let usage = Usage::default();
+    let facts = Facts::new(&index, &roles, &redis, &usage);
     let is_special = |rest: &str| {
         rest.starts_with(|delimiter: char| delimiter.is_ascii_punctuation() && (password.contains(delimiter) || password.contains('&')))
     };

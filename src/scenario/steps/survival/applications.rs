@@ -29,7 +29,8 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
     let known = run.observation.borrow().connections.len();
     Box::pin(run.try_connections()).await?;
     let (observation, plan) = (run.observation.borrow().clone(), &run.plan);
-    let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
+    let index = Index::of(&plan.set);
+    let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
     let (errors, warnings): (Vec<_>, Vec<_>) =
         rules::of_connections(&facts, Some(&observation)).into_iter().partition(|finding| finding.severity == Severity::Error);
     if let Some(first) = errors.first() {

@@ -38,7 +38,8 @@ impl World {
 
     /// What the rules make of the symptoms. Findings about a chart point at its values.
     pub(super) async fn diagnose(&self, plan: &Plan, observation: &Observation, symptoms: &[Symptom]) -> Diagnosis {
-        let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
+        let index = Index::of(&plan.set);
+        let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
         let mut diagnosis = rules::diagnose(&facts, observation, symptoms);
         let releases = self.stage.case.subject.releases().filter(|releases| !releases.is_empty() && !diagnosis.findings.is_empty());
         if let Some(releases) = releases {

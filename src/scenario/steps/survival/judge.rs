@@ -210,7 +210,8 @@ fn has_only_timeouts(checked: &Checked) -> bool {
 /// Adds what the tags show where the images did not run. Manifests without a Redis have no plan.
 fn add_findings_of_tags(world: &World, findings: &mut Vec<Finding>) {
     let Ok(plan) = deploy::plan(world) else { return };
-    let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
+    let index = Index::of(&plan.set);
+    let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
     let mut found = rules::of_tags(&facts, world.engine.upgraded.as_ref());
     found.retain(|new| findings.iter().all(|known| known.id != new.id));
     findings.extend(found);

@@ -14,13 +14,12 @@ pub(super) fn addresses(plan: &Plan, observation: &Observation, symptoms: &[Symp
     let roles = Roles::of(&set);
     let id = &plan.redis.server.id;
     let redis = roles.redis.iter().find(|redis| (&redis.server.id.workload, &redis.server.id.name) == (&id.workload, &id.name));
-    redis
-        .map(|redis| rules::diagnose(&Facts { set: &Index::of(&set), roles: &roles, redis, usage: &plan.usage }, observation, symptoms))
-        .unwrap_or_default()
+    redis.map(|redis| rules::diagnose(&Facts::new(&Index::of(&set), &roles, redis, &plan.usage), observation, symptoms)).unwrap_or_default()
 }
 
 pub(super) async fn point_at_values(diagnosis: &mut Diagnosis, addresses: &Diagnosis, releases: &Releases, plan: &Plan) {
-    let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
+    let index = Index::of(&plan.set);
+    let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
     for finding in &mut diagnosis.findings {
         let advised = rules::advise_values(&facts, releases, finding, &plan.redactor).await;
         let Some(place) = advised.or_else(|| source(finding, addresses, releases, plan)) else { continue };

@@ -128,7 +128,8 @@ async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Durat
 fn judge_listeners(world: &mut World, run: &Run, only: Option<&ObjectKey>) -> Step {
     let (observation, plan) = (run.observation.borrow(), &run.plan);
     world.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
-    let facts = Facts { set: &Index::of(&plan.set), roles: &plan.roles, redis: &plan.redis, usage: &plan.usage };
+    let index = Index::of(&plan.set);
+    let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
     let (listening, event) = (observation.listening.clone().unwrap_or_default(), world.stage.case.tagged_event());
     let (mut results, mut findings) = (Vec::new(), Vec::new());
     for listener in listening.workloads.iter().filter(|listener| only.is_none_or(|key| *key == listener.key())) {
