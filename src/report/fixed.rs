@@ -83,7 +83,7 @@ fn text(fixed: &Fixed, style: &Style) -> String {
         let next = match (diff.is_empty(), has_advice) {
             (false, _) => " This change was dropped:",
             (true, true) => " Make the change above by hand.",
-            (true, false) => "",
+            (true, false) => " Correct it by hand.",
         };
         let _ = writeln!(out, "\n{}.{next}", inert(&survival::worded(of_compose, &format!("No fix for {id} of {subject}: {reason}"))));
         out.extend(diff.lines().map(|line| format!("    {}\n", inert(line))));
