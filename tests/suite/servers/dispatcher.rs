@@ -39,7 +39,11 @@ fn http(port: u16, method: &str, path: &str, body: &str) -> Option<(u16, String)
 }
 
 fn submit(port: u16, milliseconds: u64) -> (String, String) {
-    let (status, body) = http(port, "POST", "/jobs", &format!("{{\"steps\":2,\"duration_ms\":{milliseconds}}}")).expect("an answer");
+    submit_steps(port, 2, milliseconds)
+}
+
+fn submit_steps(port: u16, steps: u32, milliseconds: u64) -> (String, String) {
+    let (status, body) = http(port, "POST", "/jobs", &format!("{{\"steps\":{steps},\"duration_ms\":{milliseconds}}}")).expect("an answer");
     assert_eq!(status, 201, "{body}");
     let job: serde_json::Value = serde_json::from_str(&body).expect("JSON");
     (job["id"].as_str().expect("an id").to_owned(), job["stream"].as_str().expect("a stream").to_owned())
@@ -63,9 +67,10 @@ fn a_job_is_done_and_its_stream_deleted() {
     let _redis = redis(port, folder.path(), &["--save", ""]);
     let (_dispatcher, web) = dispatcher(port, &[]);
     let (id, stream) = submit(web, 100);
-    assert!(matches!(cli(port, &["TTL", &stream]).parse::<i64>(), Ok(1..=7200)));
     job_becomes(web, &id, "done");
     assert_eq!(cli(port, &["EXISTS", &stream]), "0");
+    let (_, stream) = submit(web, 600_000);
+    assert!(matches!(cli(port, &["TTL", &stream]).parse::<i64>(), Ok(1..=7200)));
 }
 
 #[test]
@@ -74,8 +79,8 @@ fn later_entries_keep_the_time_to_live_and_zero_seconds_leave_it_out() {
     let port = free_port();
     let _redis = redis(port, folder.path(), &["--save", ""]);
     let (_dispatcher, web) = dispatcher(port, &[("STREAM_TTL_SECONDS", "100")]);
-    let (_, stream) = submit(web, 400);
-    until("two more entries", || cli(port, &["XLEN", &stream]) == "2");
+    let (_, stream) = submit_steps(web, 100, 60_000);
+    until("a later entry", || matches!(cli(port, &["XLEN", &stream]).parse::<u32>(), Ok(2..)));
     assert!(matches!(cli(port, &["TTL", &stream]).parse::<i64>(), Ok(1..=100)));
     let (_without, web) = dispatcher(port, &[("STREAM_TTL_SECONDS", "0"), ("JOB_STREAM", "other")]);
     let (_, stream) = submit(web, 60_000);
