@@ -61,9 +61,9 @@ impl Tree {
         for file in files.ok_or("it takes a decision or a value that the files do not hold")? {
             let name = file.file_name().unwrap_or_default().display();
             let content = edited.0.get_mut(&normal(&here.join(file))).ok_or_else(|| format!("{name} is not one of the project's files"))?;
-            let text = str::from_utf8(content).map_err(|_| format!("{name} is not UTF-8; edit it by hand"))?;
+            let text = str::from_utf8(content).map_err(|_| format!("{name} is not UTF-8"))?;
             let text = Edit::apply(text, edits.iter().filter(|edit| edit.file() == Some(file)));
-            *content = text.ok_or_else(|| format!("the change does not fit the way {name} is written; make it by hand"))?.into();
+            *content = text.ok_or_else(|| format!("the change does not fit the way {name} is written"))?.into();
         }
         if edited.0 == self.0 { Err("the files already have the change".into()) } else { Ok(edited) }
     }
