@@ -53,7 +53,7 @@ pub trait DeploymentWorld: World + WorldInventory + Debug {
     fn deployment(&self) -> Option<&Deployment>;
 
     /// The running scenario, from a `before` hook. It lets a step prepare for later ones, as a request that is meant to fail must.
-    /// Without it, each step is like a separate call of [`Deployment::step`].
+    /// Without it, each step is like a separate call of [`Deployment::step`], and also fails if it holds only in part.
     fn scenario(&self) -> Option<&Scenario> {
         None
     }
