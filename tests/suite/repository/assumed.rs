@@ -160,8 +160,9 @@ fn a_published_sentinel_exposes_redis(#[case] port: &str, #[case] exit: i32, #[c
 #[rstest]
 #[case::an_address("127.0.0.2", 1)]
 #[case::another_redis("cache", 0)]
+#[case::both("cache 6379 1 >/tmp/s.conf; echo sentinel monitor b 127.0.0.2", 1)]
 fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[case] exit: i32) {
-    let start = format!("echo sentinel monitor main {master} 6379 1 >/tmp/s.conf; exec redis-sentinel /tmp/s.conf");
+    let start = format!("echo sentinel monitor main {master} 6379 1 >>/tmp/s.conf; exec redis-sentinel /tmp/s.conf");
     let sentinel = format!("  sentinel: {{image: 'redis:7.0', command: [sh, -c, '{start}'], ports: ['26379:26379']}}\n");
     let manifests = compose("redis:7.0", "") + &sentinel + "  cache: {image: 'redis:7.0'}\n";
     let steps = CLOSED.replace("the manifests", r#"Redis "redis" runs"#);
@@ -171,9 +172,11 @@ fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[ca
 #[rstest]
 #[case("ports: ['6379:6379']", 1, "redis publishes its port")]
 #[case("network_mode: host", 1, "uses the network of its host")]
+#[case("network_mode: 'service:edge'", 1, "redis publishes its port")]
 #[case("ports: ['80:80']", 0, "OWN-1")]
 fn a_shared_network_exposes_redis(#[case] fields: &str, #[case] exit: i32, #[case] words: &str) {
     let manifests = compose("redis:7.0", "network_mode: 'service:web'") + &format!("  web: {{image: nginx, {fields}}}\n");
+    let manifests = manifests + "  edge: {image: nginx, ports: ['7000:6379']}\n";
     verify(&manifests, CLOSED, "").is(exit, &[words]);
 }
 

@@ -408,7 +408,10 @@ impl Project {
 
     /// The service whose network and published ports this one uses.
     fn network_owner<'n>(&'n self, name: &'n str) -> &'n str {
-        text(&self.model["services"][name], "/network_mode").strip_prefix("service:").unwrap_or(name)
+        let chain =
+            std::iter::successors(Some(name), |name| text(&self.model["services"][*name], "/network_mode").strip_prefix("service:"));
+        // A cycle has no end.
+        chain.take(map(&self.model, "/services").len()).last().unwrap_or(name)
     }
 
     /// Each entry of `ports` that opens this port of the service to other machines.
@@ -457,7 +460,7 @@ impl Project {
             set.remarks.push((entry.clone(), words));
             object.places.insert(OPEN_PORT.to_owned(), entry);
         }
-        if text(service, "/network_mode") == "host" {
+        if text(&self.model["services"][self.network_owner(&name)], "/network_mode") == "host" {
             let words = format!("port {port} of {name} is open to every machine that reaches this host, unless Redis has `bind 127.0.0.1`");
             set.remarks.push((place("network_mode", ""), words));
         }

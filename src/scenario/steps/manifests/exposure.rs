@@ -27,7 +27,11 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
 fn monitors_only_others(sentinel: &Server, redis: &Server, roles: &Roles) -> bool {
     let servers = roles.redis.iter().map(|other| &other.server);
     let monitored: Vec<_> = servers.filter(|other| other.id.workload == sentinel.id.workload || sentinel.names_as_master(other)).collect();
-    !monitored.is_empty() && monitored.iter().all(|other| other.id != redis.id && !redis.names_as_master(other))
+    let unknown_hosts = sentinel.configured_masters().filter(|host| !monitored.iter().any(|other| other.is_behind(host))).count();
+    // A sidecar may name its own Redis by an address or a variable.
+    let is_sidecar = monitored.iter().any(|other| other.id.workload == sentinel.id.workload);
+    let is_known = !monitored.is_empty() && unknown_hosts <= usize::from(is_sidecar);
+    is_known && monitored.iter().all(|other| other.id != redis.id && !redis.names_as_master(other))
 }
 
 fn is_not_exposed(set: &ManifestSet, roles: &Roles, object: &Object) -> Step {
