@@ -158,15 +158,16 @@ fn a_published_sentinel_exposes_redis(#[case] port: &str, #[case] exit: i32, #[c
 }
 
 #[rstest]
-#[case::an_address("127.0.0.2", 1)]
-#[case::another_redis("cache", 0)]
-#[case::both("cache 6379 1 >/tmp/s.conf; echo sentinel monitor b 127.0.0.2", 1)]
-fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[case] exit: i32) {
+#[case::this_redis("redis", 1, "sentinel publishes its port")]
+#[case::an_address("127.0.0.2", 4, "which Redis this Sentinel monitors")]
+#[case::another_redis("cache", 0, "OWN-1")]
+#[case::both("cache 6379 1 >/tmp/s.conf; echo sentinel monitor b 127.0.0.2", 4, "which Redis this Sentinel monitors")]
+fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[case] exit: i32, #[case] words: &str) {
     let start = format!("echo sentinel monitor main {master} 6379 1 >>/tmp/s.conf; exec redis-sentinel /tmp/s.conf");
     let sentinel = format!("  sentinel: {{image: 'redis:7.0', command: [sh, -c, '{start}'], ports: ['26379:26379']}}\n");
     let manifests = compose("redis:7.0", "") + &sentinel + "  cache: {image: 'redis:7.0'}\n";
     let steps = CLOSED.replace("the manifests", r#"Redis "redis" runs"#);
-    verify(&manifests, &steps, "").is(exit, &[if exit == 1 { "sentinel publishes its port" } else { "OWN-1" }]);
+    verify(&manifests, &steps, "").is(exit, &[words]);
 }
 
 #[rstest]

@@ -14,24 +14,33 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     let (set, roles) = (world.stage.set()?, world.stage.roles()?);
     let redis = world.stage.redis()?;
     let mut workloads = [vec![redis.workload.clone()], world.other_redis()?].concat();
+    let mut uncertain = Vec::new();
     for (sentinel, _) in peers(&roles, &redis.role).into_iter().filter(|(_, is_sentinel)| *is_sentinel) {
-        // If the scenario names its Redis, the Sentinels of another one do not count.
-        if world.stage.case.redis.is_none() || !monitors_only_others(sentinel, &redis.role.server, &roles) {
-            push_new(&mut workloads, sentinel.id.workload.clone());
+        // If the scenario names one Redis of several, only its own Sentinels count.
+        let all_count = world.stage.case.redis.is_none() || roles.redis.len() == 1;
+        match if all_count { Some(true) } else { monitors(sentinel, &redis.role.server, &roles) } {
+            Some(true) => push_new(&mut workloads, sentinel.id.workload.clone()),
+            Some(false) => {}
+            None => push_new(&mut uncertain, sentinel.id.workload.clone()),
         }
     }
-    Failure::all(workloads.iter().filter_map(|key| set.get(key)).filter_map(|object| is_not_exposed(&set, &roles, object).err()))
+    let exposure = |key| is_not_exposed(&set, &roles, set.get(key)?).err();
+    let doubt = || Some("the manifests do not show which Redis this Sentinel monitors".to_owned());
+    let undecided = uncertain.iter().filter_map(exposure).map(|failure| failure.unless(doubt()));
+    Failure::all(workloads.iter().filter_map(exposure).chain(undecided))
 }
 
-/// Whether the manifests show what the Sentinel monitors, and that is neither this Redis nor its master.
-fn monitors_only_others(sentinel: &Server, redis: &Server, roles: &Roles) -> bool {
+/// Whether the Sentinel monitors this Redis or its master. `None` if the manifests do not show it.
+fn monitors(sentinel: &Server, redis: &Server, roles: &Roles) -> Option<bool> {
     let servers = roles.redis.iter().map(|other| &other.server);
     let monitored: Vec<_> = servers.filter(|other| other.id.workload == sentinel.id.workload || sentinel.names_as_master(other)).collect();
+    if monitored.iter().any(|other| other.id == redis.id || redis.names_as_master(other)) {
+        return Some(true);
+    }
     let unknown_hosts = sentinel.configured_masters().filter(|host| !monitored.iter().any(|other| other.is_behind(host))).count();
     // A sidecar may name its own Redis by an address or a variable.
     let is_sidecar = monitored.iter().any(|other| other.id.workload == sentinel.id.workload);
-    let is_known = !monitored.is_empty() && unknown_hosts <= usize::from(is_sidecar);
-    is_known && monitored.iter().all(|other| other.id != redis.id && !redis.names_as_master(other))
+    (!monitored.is_empty() && unknown_hosts <= usize::from(is_sidecar)).then_some(false)
 }
 
 fn is_not_exposed(set: &ManifestSet, roles: &Roles, object: &Object) -> Step {
