@@ -171,6 +171,32 @@ fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[ca
 }
 
 #[rstest]
+#[case::beside_its_replica("--replicaof redis 6379", "127.0.0.2", 1, "default/other is of type NodePort")]
+#[case::an_address("", "127.0.0.2", 4, "which Redis this Sentinel monitors")]
+#[case::its_own_redis("", "other", 0, "OWN-1")]
+fn a_sidecar_may_monitor_the_named_redis(#[case] options: &str, #[case] master: &str, #[case] exit: i32, #[case] words: &str) {
+    let manifests = format!(
+        "{{apiVersion: v1, kind: Pod, metadata: {{name: redis, labels: {{app: a}}}}, spec: {{containers: [{{name: a, image: 'redis:7.0'}}]}}}}
+---
+{{apiVersion: v1, kind: Service, metadata: {{name: redis}}, spec: {{selector: {{app: a}}, ports: [{{port: 6379}}]}}}}
+---
+{{apiVersion: v1, kind: Service, metadata: {{name: other}}, spec: {{type: NodePort, selector: {{app: b}}, ports: [{{port: 6379}}]}}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {{name: other, labels: {{app: b}}}}
+spec:
+  containers:
+  - {{name: b, image: 'redis:7.0', command: [sh, -c, 'exec redis-server {options}']}}
+  - name: sentinel
+    image: redis:7.0
+    command: [sh, -c, 'echo sentinel monitor main {master} 6379 1 >/tmp/s.conf; exec redis-sentinel /tmp/s.conf']
+"
+    );
+    verify(&manifests, &CLOSED.replace("the manifests", r#"Redis "redis" runs"#), "").is(exit, &[words]);
+}
+
+#[rstest]
 #[case("ports: ['6379:6379']", 1, "redis publishes its port")]
 #[case("network_mode: host", 1, "uses the network of its host")]
 #[case("network_mode: 'service:edge'", 1, "redis publishes its port")]

@@ -30,17 +30,15 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     Failure::all(workloads.iter().filter_map(exposure).chain(undecided))
 }
 
-/// Whether the Sentinel monitors this Redis or its master. `None` if the manifests do not show it.
+/// Whether the Sentinel monitors this Redis, its master or its replica. `None` if the manifests do not show it.
 fn monitors(sentinel: &Server, redis: &Server, roles: &Roles) -> Option<bool> {
     let servers = roles.redis.iter().map(|other| &other.server);
     let monitored: Vec<_> = servers.filter(|other| other.id.workload == sentinel.id.workload || sentinel.names_as_master(other)).collect();
-    if monitored.iter().any(|other| other.id == redis.id || redis.names_as_master(other)) {
+    if monitored.iter().any(|other| other.id == redis.id || redis.names_as_master(other) || other.names_as_master(redis)) {
         return Some(true);
     }
-    let unknown_hosts = sentinel.configured_masters().filter(|host| !monitored.iter().any(|other| other.is_behind(host))).count();
-    // A sidecar may name its own Redis by an address or a variable.
-    let is_sidecar = monitored.iter().any(|other| other.id.workload == sentinel.id.workload);
-    (!monitored.is_empty() && unknown_hosts <= usize::from(is_sidecar)).then_some(false)
+    let hosts: Vec<_> = sentinel.configured_masters().collect();
+    (!hosts.is_empty() && hosts.iter().all(|host| monitored.iter().any(|other| other.is_behind(host)))).then_some(false)
 }
 
 fn is_not_exposed(set: &ManifestSet, roles: &Roles, object: &Object) -> Step {
