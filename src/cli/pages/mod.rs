@@ -30,7 +30,7 @@ If several apply, the exit code is the first of 70, 130, 1, 3 and 4. To let a CI
 
 ## By command
 
-* `verify`: if a guarantee or an event is not tested because of the target, such as too few nodes, the exit code stays 0. It is 4 with `--strict`, if nothing was tested, or if a stand-in cannot start. An event of `--require` that was not tested always gives 4. `--dry-run` exits with 2 if a feature has a mistake.
+* `verify`: if a guarantee or an event is not tested because of the target, such as too few nodes, the exit code stays 0. It is 4 with `--strict`, if nothing was tested, if a stand-in cannot start, or if pods need a uid range that you lack. An event of `--require` that was not tested always gives 4. `--dry-run` exits with 2 if a feature has a mistake.
 * `check`: 1 for an error, and with `--strict` for a warning. 4 if there is no Redis, or one that cannot be checked.
 * `fix`: the code of `verify` on the fixed manifests.
 * `gate`: 1 if something got worse, and 4 if it [cannot tell](../changes/gate.md#if-the-gate-is-red). 2 if `verify` could not start after the change, and 3 if the changed files cannot be read or the base does not exist.
