@@ -157,13 +157,18 @@ fn a_published_sentinel_exposes_redis(#[case] port: &str, #[case] exit: i32, #[c
     verify(&(compose("redis:7.0", "") + &sentinel), CLOSED, "").is(exit, &[words]);
 }
 
+fn sentinel_script(master: &str) -> String {
+    let monitor = format!("echo sentinel monitor main {master} 6379 1 >>/tmp/s.conf");
+    format!("echo sentinel resolve-hostnames yes >/tmp/s.conf; {monitor}; exec redis-sentinel /tmp/s.conf")
+}
+
 #[rstest]
 #[case::this_redis("redis", 1, "sentinel publishes its port")]
 #[case::an_address("127.0.0.2", 4, "which Redis this Sentinel monitors")]
 #[case::another_redis("cache", 0, "OWN-1")]
-#[case::both("cache 6379 1 >/tmp/s.conf; echo sentinel monitor b 127.0.0.2", 4, "which Redis this Sentinel monitors")]
+#[case::both("cache 6379 1 >>/tmp/s.conf; echo sentinel monitor b 127.0.0.2", 4, "which Redis this Sentinel monitors")]
 fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[case] exit: i32, #[case] words: &str) {
-    let start = format!("echo sentinel monitor main {master} 6379 1 >>/tmp/s.conf; exec redis-sentinel /tmp/s.conf");
+    let start = sentinel_script(master);
     let sentinel = format!("  sentinel: {{image: 'redis:7.0', command: [sh, -c, '{start}'], ports: ['26379:26379']}}\n");
     let manifests = compose("redis:7.0", "") + &sentinel + "  cache: {image: 'redis:7.0'}\n";
     let steps = CLOSED.replace("the manifests", r#"Redis "redis" runs"#);
@@ -175,6 +180,7 @@ fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[ca
 #[case::an_address("", "127.0.0.2", 4, "which Redis this Sentinel monitors")]
 #[case::its_own_redis("", "other", 0, "OWN-1")]
 fn a_sidecar_may_monitor_the_named_redis(#[case] options: &str, #[case] master: &str, #[case] exit: i32, #[case] words: &str) {
+    let start = sentinel_script(master);
     let manifests = format!(
         "{{apiVersion: v1, kind: Pod, metadata: {{name: redis, labels: {{app: a}}}}, spec: {{containers: [{{name: a, image: 'redis:7.0'}}]}}}}
 ---
@@ -190,7 +196,7 @@ spec:
   - {{name: b, image: 'redis:7.0', command: [sh, -c, 'exec redis-server {options}']}}
   - name: sentinel
     image: redis:7.0
-    command: [sh, -c, 'echo sentinel monitor main {master} 6379 1 >/tmp/s.conf; exec redis-sentinel /tmp/s.conf']
+    command: [sh, -c, '{start}']
 "
     );
     verify(&manifests, &CLOSED.replace("the manifests", r#"Redis "redis" runs"#), "").is(exit, &[words]);
