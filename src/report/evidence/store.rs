@@ -5,7 +5,10 @@ use crate::{
     base::redact::Redactor,
     verdicts::{Outcome, Qualifier, ScenarioResult},
 };
-use nix::sys::statvfs::statvfs;
+use nix::{
+    fcntl::{Flock, FlockArg},
+    sys::statvfs::statvfs,
+};
 use std::{
     fs::{self, File},
     io::{self, Write as _},
@@ -32,7 +35,7 @@ pub struct Store {
     redactor: Redactor,
     warnings: Vec<String>,
     /// Held as long as the run lives, so that another run does not remove its folder.
-    _lock: File,
+    _lock: Flock<File>,
 }
 
 /// The space that is left where the path lies.
@@ -100,7 +103,7 @@ impl Store {
         }
         let mut lock = File::create(folder.join(LOCK)).map_err(unwritable)?;
         lock.write_all(run_id.as_bytes()).and_then(|()| lock.sync_data()).map_err(unwritable)?;
-        lock.try_lock().map_err(|error| unwritable(error.into()))?;
+        let lock = Flock::lock(lock, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| unwritable(error.into()))?;
         let mut warnings = Vec::from_iter(prune(root, run_id).map_err(unwritable)?);
         let stale = point_to(root, run_id).err();
         warnings.extend(stale.map(|error| format!("{} does not lead to this run: {error}; remove it", root.join(LATEST).display())));
@@ -161,7 +164,7 @@ fn prune(root: &Path, present: &str) -> io::Result<Option<String>> {
         let ours = path.file_name().is_some_and(|name| name != present) && !path.is_symlink();
         if ours
             && let Ok(lock) = File::open(path.join(LOCK))
-            && lock.try_lock().is_ok()
+            && Flock::lock(lock, FlockArg::LockExclusiveNonblock).is_ok()
         {
             finished.push(path);
         }

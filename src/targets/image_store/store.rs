@@ -54,7 +54,7 @@ pub struct Image {
     /// Why it is not known whether there is a newer one, where that was to be asked.
     pub unchecked: Option<String>,
     /// Held as long as it is in use.
-    _used: Arc<File>,
+    _used: Arc<lock::Lock>,
 }
 
 /// A cache of images in a folder. Several processes may use it at once.

@@ -90,8 +90,8 @@ impl Unpacked {
         self.0.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(manifest.hex()))
     }
 
-    /// Nobody removes it as long as the file is open.
-    pub(super) fn hold(&self) -> io::Result<File> {
+    /// Prevents removal until the lock is dropped.
+    pub(super) fn hold(&self) -> io::Result<lock::Lock> {
         lock::shared(&self.0.join("used"))
     }
 
