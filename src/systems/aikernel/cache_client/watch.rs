@@ -29,6 +29,8 @@ struct Seen {
     reads: u64,
     hits: u64,
     changes: Vec<Change>,
+    /// The longest time from a change to a request that the cache answered with an older version.
+    stale: Duration,
 }
 
 /// One thing became another version.
@@ -41,13 +43,17 @@ struct Change {
 }
 
 impl Seen {
-    /// An answer came at that time.
-    fn read(&mut self, thing: Thing, version: u128, hit: bool, now: Duration) {
+    /// Records an answer that came `now`.
+    fn read(&mut self, thing: Thing, version: u128, hit: bool, asked: Duration, now: Duration) {
         self.reads += 1;
         self.hits += u64::from(hit);
         for change in self.changes.iter_mut().filter(|change| change.thing == thing) {
-            change.seen =
-                if version < change.version { None } else { change.seen.or_else(|| Some(now.saturating_sub(thing.began(change.version)))) };
+            let changed = thing.began(change.version);
+            let is_old = version < change.version;
+            change.seen = if is_old { None } else { change.seen.or(Some(now.saturating_sub(changed))) };
+            if is_old && hit {
+                self.stale = self.stale.max(asked.saturating_sub(changed));
+            }
         }
     }
 }
@@ -58,12 +64,12 @@ impl Watch {
     }
 
     /// What was seen until now: how often this client read one of the things, how often the cache answered, and how long it took from each
-    /// change until it was seen; until now for one that was not.
+    /// change until it was seen; until now for one that was not. `stale_ms` is how long the cache kept an old version.
     pub(crate) fn snapshot(&self) -> Value {
         let (seen, now) = (self.seen(), since_epoch());
         let latency = |change: &Change| change.seen.unwrap_or_else(|| now.saturating_sub(change.thing.began(change.version)));
         let latencies: Vec<u128> = seen.changes.iter().map(|change| latency(change).as_millis()).collect();
-        json!({ "reads": seen.reads, "hits": seen.hits, "latencies_ms": latencies })
+        json!({ "reads": seen.reads, "hits": seen.hits, "latencies_ms": latencies, "stale_ms": seen.stale.as_millis() })
     }
 }
 
@@ -95,6 +101,7 @@ pub(crate) async fn read(cache: Arc<Cache>, watch: Arc<Watch>) {
     loop {
         tick.tick().await;
         for (thing, known) in &mut all {
+            let asked = since_epoch();
             let answer = cache.get(*thing).await;
             let now = since_epoch();
             let mut seen = watch.seen();
@@ -102,7 +109,7 @@ pub(crate) async fn read(cache: Arc<Cache>, watch: Arc<Watch>) {
             seen.changes.extend(newer.map(|version| Change { thing: *thing, version, seen: None }));
             *known = thing.version(now);
             // A text without a version is nothing new.
-            seen.read(*thing, version_of(&answer.text).unwrap_or_default(), answer.from_cache, now);
+            seen.read(*thing, version_of(&answer.text).unwrap_or_default(), answer.from_cache, asked, now);
         }
     }
 }
@@ -118,10 +125,21 @@ mod tests {
         let mut seen = Seen { changes: vec![change], ..Seen::default() };
         let after = |milliseconds| thing.began(5) + Duration::from_millis(milliseconds);
         let mut latency = |version, milliseconds| {
-            seen.read(thing, version, true, after(milliseconds));
+            seen.read(thing, version, true, after(milliseconds), after(milliseconds));
             seen.changes[0].seen.map(|latency| latency.as_millis())
         };
         assert_eq!((latency(4, 10), latency(5, 20), latency(6, 30)), (None, Some(20), Some(20)));
         assert_eq!((latency(4, 40), latency(5, 50)), (None, Some(50)));
+        assert_eq!(seen.stale, Duration::from_millis(40));
+    }
+
+    #[test]
+    fn a_slow_answer_does_not_make_the_cache_stale() {
+        let thing = Thing { kind: Kind::Relationship, id: CHANGING };
+        let mut seen = Seen { changes: vec![Change { thing, version: 5, seen: None }], ..Seen::default() };
+        let after = |seconds| thing.began(5) + Duration::from_secs(seconds);
+        seen.read(thing, 4, true, after(1), after(6));
+        seen.read(thing, 4, false, after(6), after(7));
+        assert_eq!(seen.stale, Duration::from_secs(1));
     }
 }

@@ -21,6 +21,16 @@ struct Seen {
     hits: u64,
     /// From each change until it was seen; until now for one that was not.
     latencies_ms: Vec<u64>,
+    /// The longest time from a change to an old answer from the cache. An older image of the client does not report it.
+    stale_ms: Option<u64>,
+}
+
+/// A slow read makes a change late too. Only an old value in the cache points to the invalidation.
+fn late_change(all: &[Seen], limit: Duration, words: String) -> Failure {
+    if all.iter().all(|seen| seen.stale_ms.is_some_and(|stale| Duration::from_millis(stale) < limit)) {
+        return Failure::late(format!("{words}; the cache gave no old value after the limit"));
+    }
+    Failure::violated(words).fixed_by("Let the client delete the cached entry whenever it changes the original.")
 }
 
 /// Each client's view, in the order of the clients.
@@ -87,9 +97,7 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
     );
     if Duration::from_millis(longest) >= limit {
         let place = world.stage.containers_of_services()?.first().map(|id| id.place.clone());
-        return Err(Failure::violated(words)
-            .pointing_to(place)
-            .fixed_by("Let the client delete the cached entry whenever it changes the original."));
+        return Err(late_change(&all, limit, words).pointing_to(place));
     }
     let back = world
         .state
@@ -100,4 +108,22 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
         .stage
         .note(format!("{words} of at most {seconds} s; the cache had {} percent of {reads} answers{back}", hits * 100 / reads.max(1)));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::steps::Circumstance;
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::only_a_wait(Some(20), true)]
+    #[case::an_old_value(Some(5000), false)]
+    #[case::not_reported(None, false)]
+    fn only_a_scenario_without_an_old_value_may_run_again(#[case] stale_ms: Option<u64>, #[case] may_run_again: bool) {
+        let all = [Some(0), stale_ms].map(|stale_ms| Seen { reads: 2, hits: 1, latencies_ms: vec![5240], stale_ms });
+        let failure = late_change(&all, Duration::from_secs(5), String::new());
+        assert!(failure.is_violation());
+        assert_eq!(failure.is_due_to(Circumstance::Late), may_run_again);
+    }
 }
