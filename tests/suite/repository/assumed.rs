@@ -152,7 +152,7 @@ fn the_network_of_the_host_exposes_redis(#[case] bind: &str, #[case] exit: i32, 
 #[case("26379:26379", 1, "sentinel publishes its port")]
 #[case("127.0.0.1:26379:26379", 0, "OWN-1")]
 fn a_published_sentinel_exposes_redis(#[case] port: &str, #[case] exit: i32, #[case] words: &str) {
-    let start = "echo sentinel monitor main redis 6379 1 >/tmp/s.conf; exec redis-sentinel /tmp/s.conf";
+    let start = sentinel_script("redis");
     let sentinel = format!("  sentinel: {{image: 'redis:7.0', command: [sh, -c, '{start}'], ports: ['{port}']}}\n");
     verify(&(compose("redis:7.0", "") + &sentinel), CLOSED, "").is(exit, &[words]);
 }
@@ -164,9 +164,9 @@ fn sentinel_script(master: &str) -> String {
 
 #[rstest]
 #[case::this_redis("redis", 1, "sentinel publishes its port")]
-#[case::an_address("127.0.0.2", 4, "which Redis this Sentinel monitors")]
+#[case::an_address("127.0.0.2", 4, "whether this Sentinel belongs to this Redis")]
 #[case::another_redis("cache", 0, "OWN-1")]
-#[case::both("cache 6379 1 >>/tmp/s.conf; echo sentinel monitor b 127.0.0.2", 4, "which Redis this Sentinel monitors")]
+#[case::both("cache 6379 1 >>/tmp/s.conf; echo sentinel monitor b 127.0.0.2", 4, "whether this Sentinel belongs to this Redis")]
 fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[case] exit: i32, #[case] words: &str) {
     let start = sentinel_script(master);
     let sentinel = format!("  sentinel: {{image: 'redis:7.0', command: [sh, -c, '{start}'], ports: ['26379:26379']}}\n");
@@ -177,7 +177,7 @@ fn a_sentinel_counts_unless_it_monitors_another_redis(#[case] master: &str, #[ca
 
 #[rstest]
 #[case::beside_its_replica("--replicaof redis 6379", "127.0.0.2", 1, "default/other is of type NodePort")]
-#[case::an_address("", "127.0.0.2", 4, "which Redis this Sentinel monitors")]
+#[case::an_address("", "127.0.0.2", 4, "whether this Sentinel belongs to this Redis")]
 #[case::its_own_redis("", "other", 0, "OWN-1")]
 fn a_sidecar_may_monitor_the_named_redis(#[case] options: &str, #[case] master: &str, #[case] exit: i32, #[case] words: &str) {
     let start = sentinel_script(master);
