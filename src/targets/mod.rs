@@ -281,6 +281,7 @@ pub trait Target: Send + Sync {
     fn changes(&self) -> watch::Receiver<u64>;
 
     /// Deletes an object as `kubectl delete` does; `grace` replaces the object's own grace period (0 is `--force`). Returns once the deletion is accepted.
+    /// A pod's frozen containers are killed at once if it is deleted by force, so that clients see a crash and not a hang.
     async fn delete(&self, key: &ObjectKey, grace: Option<Duration>) -> Result<(), TargetError>;
 
     /// Asks once for a pod's eviction; [`TargetError::Kept`] while a budget keeps it. Returns once the eviction is accepted.

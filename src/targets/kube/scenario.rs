@@ -20,6 +20,7 @@ use crate::{
     },
 };
 use async_trait::async_trait;
+use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
     Api,
@@ -63,6 +64,8 @@ pub(super) struct Held {
     pub(super) disturbed: Vec<(Debt, Healing)>,
     /// What containers wrote that were ended.
     pub(super) heard: BTreeMap<ContainerRef, Arc<Mutex<Vec<u8>>>>,
+    /// The node and the id of each frozen container. The API server forgets both when their pod is deleted.
+    frozen: BTreeMap<ContainerRef, (String, String)>,
     /// It has asked how much data there is room for.
     pub(super) fills_volumes: bool,
     /// Ends what goes through an API server that loses its power.
@@ -105,6 +108,19 @@ impl Scenario {
     /// The name on the cluster of a namespace of this scenario.
     pub(super) fn namespace(&self, name: &str) -> Option<String> {
         self.held().namespaces.contains(name).then(|| self.names.namespace(name))
+    }
+
+    /// Kills the frozen containers of a deleted pod. A kubelet takes several seconds for that.
+    async fn kill_frozen(&self, pod: &ObjectKey) {
+        let is_in_pod = |container: &ContainerRef| container.namespace == pod.namespace && container.pod == pod.name;
+        let frozen: Vec<_> = self.held().frozen.extract_if(.., |container, _| is_in_pod(container)).collect();
+        let kills = frozen.iter().map(|(_, (node, id))| async move { self.nodes()?.signal(node, id, Kill::Kill).await });
+        for error in join_all(kills).await.into_iter().filter_map(Result::err) {
+            // The deletion has succeeded, even if the node is off.
+            if !matches!(error, TargetError::Missing(_)) {
+                tracing::warn!(%error, "a frozen container of {pod} is left to its kubelet");
+            }
+        }
     }
 
     /// Where an object is: its kind, its namespace on the cluster and its name there. `None` where it can be nowhere.
@@ -229,6 +245,9 @@ impl Target for Scenario {
         let deleted = kind.api(&namespace).delete(&name, &parameters).await.map_err(refused(key, &Place::default(), &self.names))?;
         // With its grace period over at once, the object in the answer is the one that is gone.
         let at_once = grace == Some(Duration::ZERO);
+        if at_once && key.kind == "Pod" {
+            self.kill_frozen(key).await;
+        }
         let (gone, version) = deleted.either(
             |object| (object.metadata.uid.filter(|_| at_once), object.metadata.resource_version),
             |status| (status.details.map(|details| details.uid), None),
@@ -302,7 +321,9 @@ impl Target for Scenario {
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
         let (node, id) = self.on_node(container).await?;
-        self.nodes()?.hold(&node, &id, true).await
+        self.nodes()?.hold(&node, &id, true).await?;
+        self.held().frozen.insert(container.clone(), (node, id));
+        Ok(())
     }
 
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
@@ -312,6 +333,7 @@ impl Target for Scenario {
 
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError> {
         let (node, id) = self.on_node(container).await?;
+        self.held().frozen.remove(container);
         self.nodes()?.hold(&node, &id, false).await
     }
 

@@ -27,6 +27,7 @@ crate::tests![
     a_failing_init_container_is_tried_again,
     a_sidecar_runs_from_before_to_after_the_others,
     hooks_run_after_the_start_and_before_the_end,
+    a_frozen_container_runs_no_hook_after_a_forced_deletion,
     logs_are_of_the_running_and_of_the_previous_instance,
     a_followed_log_is_complete_after_a_forced_deletion,
     a_frozen_container_that_failed_its_probe_dies_soon_after_a_forced_deletion,
@@ -284,6 +285,25 @@ async fn hooks_run_after_the_start_and_before_the_end() -> Result<()> {
     scene.put(&[pod("second", json!({ "volumes": volumes, "containers": [shell("redis", "exec sleep 100")] }))]).await?;
     scene.ready_pod("second").await?;
     ensure!(scene.run("second", "redis", &["cat", "/v/log"]).await? == "started\nstopping\nterm");
+    scene.end().await
+}
+
+async fn a_frozen_container_runs_no_hook_after_a_forced_deletion() -> Result<()> {
+    let scene = Scene::new().await?;
+    let hook = |file: &str| json!({ "exec": { "command": ["touch", file] } });
+    let mut main = shell("redis", "exec sleep 100");
+    main["lifecycle"] = json!({ "postStart": hook("/v/started"), "preStop": hook("/v/stopping") });
+    let volumes = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }]);
+    scene.put(&[super::scene::claim("c", json!({})), pod("first", json!({ "volumes": volumes, "containers": [main] }))]).await?;
+    scene.ready_pod("first").await?;
+    let mut log = scene.follow_logs(&of("first", "redis")).await?;
+    scene.freeze(&of("first", "redis")).await?;
+    scene.delete(&key("Pod", "first"), Some(Duration::ZERO)).await?;
+    log.read_to_end(&mut Vec::new()).await?;
+    scene.put(&[pod("second", json!({ "volumes": volumes, "containers": [shell("redis", "exec sleep 100")] }))]).await?;
+    scene.ready_pod("second").await?;
+    let files = scene.run("second", "redis", &["ls", "/v"]).await?;
+    ensure!(files.contains("started") && !files.contains("stopping"), "{files}");
     scene.end().await
 }
 

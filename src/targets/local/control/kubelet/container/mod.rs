@@ -265,6 +265,11 @@ impl Worker {
 
     /// Hook, SIGTERM, and SIGKILL at the deadline, which may come nearer meanwhile.
     async fn end(&self, spec: &Value, running: &Running, deadline: Instant, mut stop: Option<&mut Stop>) -> Exit {
+        // See `Target::delete`: this is how a pod crashes.
+        if self.live_pod().is_none() && running.frozen() {
+            self.signal(running, Signal::SIGKILL);
+            return running.wait().await;
+        }
         tokio::select! {
             biased;
             exit = running.wait() => return exit,
