@@ -18,11 +18,9 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     let redis = world.stage.redis()?;
     let mut workloads = [vec![redis.workload.clone()], world.other_redis()?].concat();
     let mut uncertain = Vec::new();
-    let near = with_masters(vec![&redis.role], &roles).into_iter().flat_map(|member| peers(&roles, member));
-    for (sentinel, _) in near.filter(|(_, is_sentinel)| *is_sentinel) {
-        // If the scenario names one Redis of several, only its own Sentinels count.
-        let all_count = world.stage.case.redis.is_none() || roles.redis.len() == 1;
-        match if all_count { Some(true) } else { monitors(sentinel, &redis.role, &roles) } {
+    let is_named = world.stage.case.redis.is_some() && roles.redis.len() > 1;
+    for (sentinel, belongs) in sentinels_of(&redis.role, &roles, is_named) {
+        match belongs {
             Some(true) => push_new(&mut workloads, sentinel.id.workload.clone()),
             Some(false) => {}
             None => push_new(&mut uncertain, sentinel.id.workload.clone()),
@@ -34,12 +32,28 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     Failure::all(workloads.iter().filter_map(exposure).chain(undecided))
 }
 
-/// Whether the Sentinel monitors a Redis that shares its data with this one. `None` if the manifests do not show it.
-fn monitors(sentinel: &Server, redis: &Redis, roles: &Roles) -> Option<bool> {
-    let is_monitored = |other: &&Redis| other.server.id.workload == sentinel.id.workload || names(sentinel, other);
-    let monitored = with_masters(roles.redis.iter().filter(is_monitored).collect(), roles);
+/// The Sentinels that may belong to this Redis, and whether each does. If the scenario names one Redis of several, only its own do.
+fn sentinels_of<'r>(redis: &'r Redis, roles: &'r Roles, is_named: bool) -> Vec<(&'r Server, Option<bool>)> {
     let own = with_masters(vec![redis], roles);
-    if own.iter().any(|one| monitored.iter().any(|other| one.server.id == other.server.id)) {
+    let replication = roles.redis.iter().filter(|other| overlap(&own, &with_masters(vec![other], roles)));
+    let mut near: Vec<&Server> = Vec::new();
+    for (server, is_sentinel) in replication.flat_map(|member| peers(roles, member)) {
+        if is_sentinel && near.iter().all(|known| known.id != server.id) {
+            near.push(server);
+        }
+    }
+    near.into_iter().map(|sentinel| (sentinel, if is_named { monitors(sentinel, &own, roles) } else { Some(true) })).collect()
+}
+
+fn overlap(these: &[&Redis], those: &[&Redis]) -> bool {
+    these.iter().any(|one| those.iter().any(|other| one.server.id == other.server.id))
+}
+
+/// Whether the Sentinel monitors a Redis that shares its data with these. `None` if the manifests do not show it.
+fn monitors(sentinel: &Server, own: &[&Redis], roles: &Roles) -> Option<bool> {
+    let is_monitored = |other: &&Redis| other.server.id.workload == sentinel.id.workload || names(sentinel, other, roles);
+    let monitored = with_masters(roles.redis.iter().filter(is_monitored).collect(), roles);
+    if overlap(own, &monitored) {
         return Some(true);
     }
     let may_follow = |one: &Redis| one.replicates || one.hidden_start.is_some() || one.server.config.has_unknown_lines();
@@ -51,7 +65,7 @@ fn monitors(sentinel: &Server, redis: &Redis, roles: &Roles) -> Option<bool> {
 fn with_masters<'r>(mut found: Vec<&'r Redis>, roles: &'r Roles) -> Vec<&'r Redis> {
     let mut next = 0;
     while let Some(&replica) = found.get(next) {
-        for master in roles.redis.iter().filter(|other| names(&replica.server, other)) {
+        for master in roles.redis.iter().filter(|other| names(&replica.server, other, roles)) {
             if found.iter().all(|known| known.server.id != master.server.id) {
                 found.push(master);
             }
@@ -63,18 +77,37 @@ fn with_masters<'r>(mut found: Vec<&'r Redis>, roles: &'r Roles) -> Vec<&'r Redi
 
 fn has_known_masters(server: &Server, roles: &Roles) -> bool {
     let mut hosts = server.configured_masters().peekable();
-    let is_known = |host: &String| roles.redis.iter().any(|redis| resolves_to(host, server, redis));
+    let is_known =
+        |host: &String| roles.redis.iter().any(|redis| resolves_to(host, server, redis, roles) && has_only_own_labels(host, &redis.server));
     !server.config.has_unknown_lines() && hosts.peek().is_some() && hosts.all(is_known)
 }
 
-fn names(server: &Server, master: &Redis) -> bool {
-    server.configured_masters().any(|host| resolves_to(host, server, master))
+/// `redis.example.com` begins like the Service `redis`, but may lead anywhere.
+fn has_only_own_labels(host: &str, server: &Server) -> bool {
+    let mut labels = host.split('.').skip(1).take_while(|label| *label != "svc");
+    labels.all(|label| label == server.id.workload.namespace || server.services.iter().any(|service| service.key.name == label))
 }
 
-/// A host in another namespace than that of `from` must name that namespace.
-fn resolves_to(host: &str, from: &Server, redis: &Redis) -> bool {
+fn is_full_name(host: &str, server: &Server) -> bool {
+    let (host, namespace) = (format!(".{host}."), &server.id.workload.namespace);
+    server.services.iter().any(|service| host.contains(&format!(".{}.{namespace}.", service.key.name)))
+}
+
+fn names(server: &Server, master: &Redis, roles: &Roles) -> bool {
+    server.configured_masters().any(|host| resolves_to(host, server, master, roles))
+}
+
+/// A host in another namespace must name it. An unknown namespace counts as that of `from`.
+fn resolves_to(host: &str, from: &Server, redis: &Redis, roles: &Roles) -> bool {
+    if !redis.server.is_behind(host) {
+        return false;
+    }
+    let is_named_in_full = |one: &Redis| one.server.is_behind(host) && is_full_name(host, &one.server);
+    if roles.redis.iter().any(is_named_in_full) {
+        return is_named_in_full(redis);
+    }
     let namespace = &redis.server.id.workload.namespace;
-    redis.server.is_behind(host) && (from.id.workload.namespace == *namespace || host.split('.').skip(1).any(|label| label == namespace))
+    from.id.workload.namespace == *namespace || host.split('.').skip(1).any(|label| label == namespace)
 }
 
 fn is_not_exposed(set: &ManifestSet, roles: &Roles, object: &Object) -> Step {
@@ -133,6 +166,7 @@ spec: {{containers: [{{name: {name}, image: 'redis:7.0', command: [sh, -c, '{scr
     #[case::a_chain(["b", "c", ""], Some(true))]
     #[case::a_common_master(["b", "", "b"], Some(true))]
     #[case::an_unknown_include(["b 6379 --include /unknown.conf --port", "", ""], None)]
+    #[case::an_external_name(["b.example.com", "", ""], None)]
     #[case::an_address(["192.0.2.1", "", ""], None)]
     #[case::a_computed_name(["", "", "$(cat /master)"], None)]
     fn a_sentinel_counts_for_each_redis_of_its_replication(#[case] masters: [&str; 3], #[case] counts_for_a: Option<bool>) {
@@ -142,16 +176,29 @@ spec: {{containers: [{{name: {name}, image: 'redis:7.0', command: [sh, -c, '{scr
             yaml += &server(name, &format!("exec redis-server {options}"));
         }
         let roles = Roles::of(&ManifestSet::parse(&yaml, "all.yaml").expect("manifests"));
-        assert_eq!(monitors(&roles.sentinels[0].server, &roles.redis[0], &roles), counts_for_a);
+        assert_eq!(sentinels_of(&roles.redis[0], &roles, true)[0].1, counts_for_a);
+    }
+
+    #[test]
+    fn the_sentinel_of_a_replica_in_another_namespace_counts() {
+        let far = server("b", "exec redis-server --replicaof a.default 6379")
+            + &server("s", "echo sentinel monitor main b 6379 1 >/tmp/s.conf; exec redis-sentinel /tmp/s.conf");
+        let yaml = server("a", "exec redis-server") + &far.replace("metadata: {", "metadata: {namespace: far, ");
+        let roles = Roles::of(&ManifestSet::parse(&yaml, "all.yaml").expect("manifests"));
+        assert!(matches!(sentinels_of(&roles.redis[0], &roles, true)[..], [(_, Some(true))]));
     }
 
     #[rstest]
-    #[case("b", 1)]
-    #[case("b.far.svc", 2)]
-    fn a_master_in_another_namespace_needs_its_full_name(#[case] host: &str, #[case] members: usize) {
+    #[case("b", "default")]
+    #[case("b.far", "far")]
+    #[case("b.far.svc.cluster.local", "far")]
+    #[case("b.unknown.svc", "default")]
+    fn a_master_in_another_namespace_needs_its_full_name(#[case] host: &str, #[case] namespace: &str) {
         let far = server("b", "exec redis-server").replace("metadata: {", "metadata: {namespace: far, ");
-        let yaml = server("a", &format!("exec redis-server --replicaof {host} 6379")) + &far;
+        let yaml = server("a", &format!("exec redis-server --replicaof {host} 6379")) + &far + &server("b", "exec redis-server");
         let roles = Roles::of(&ManifestSet::parse(&yaml, "all.yaml").expect("manifests"));
-        assert_eq!(with_masters(vec![&roles.redis[0]], &roles).len(), members);
+        let members = with_masters(vec![&roles.redis[0]], &roles);
+        let masters: Vec<_> = members[1..].iter().map(|master| master.server.id.workload.namespace.as_str()).collect();
+        assert_eq!(masters, [namespace]);
     }
 }
