@@ -28,7 +28,7 @@ struct Seen {
 /// A slow read makes a change late too. Only an old value in the cache points to the invalidation.
 fn late_change(all: &[Seen], limit: Duration, words: String) -> Failure {
     if all.iter().all(|seen| seen.stale_ms.is_some_and(|stale| Duration::from_millis(stale) < limit)) {
-        return Failure::late(format!("{words}; the cache gave no old value after the limit"));
+        return Failure::late(format!("{words}; no request made after the limit got an old value from the cache"));
     }
     Failure::violated(words).fixed_by("Let the client delete the cached entry whenever it changes the original.")
 }
