@@ -17,6 +17,11 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     let (set, roles) = (world.stage.set()?, world.stage.roles()?);
     let redis = world.stage.redis()?;
     let mut workloads = [vec![redis.workload.clone()], world.other_redis()?].concat();
+    if world.stage.case.redis.is_none() {
+        for member in replication(&redis.role, &roles).filter(|member| member.server.replicas != Some(0)) {
+            push_new(&mut workloads, member.server.id.workload.clone());
+        }
+    }
     let mut uncertain = Vec::new();
     let is_named = world.stage.case.redis.is_some() && roles.redis.len() > 1;
     for (sentinel, belongs) in sentinels_of(&redis.role, &roles, is_named) {
@@ -35,14 +40,19 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
 /// The Sentinels that may belong to this Redis, and whether each does. If the scenario names one Redis of several, only its own do.
 fn sentinels_of<'r>(redis: &'r Redis, roles: &'r Roles, is_named: bool) -> Vec<(&'r Server, Option<bool>)> {
     let own = with_masters(vec![redis], roles);
-    let replication = roles.redis.iter().filter(|other| overlap(&own, &with_masters(vec![other], roles)));
     let mut near: Vec<&Server> = Vec::new();
-    for (server, is_sentinel) in replication.flat_map(|member| peers(roles, member)) {
+    for (server, is_sentinel) in replication(redis, roles).flat_map(|member| peers(roles, member)) {
         if is_sentinel && near.iter().all(|known| known.id != server.id) {
             near.push(server);
         }
     }
     near.into_iter().map(|sentinel| (sentinel, if is_named { monitors(sentinel, &own, roles) } else { Some(true) })).collect()
+}
+
+/// This Redis, and each one that shares its data, in any namespace.
+fn replication<'r>(redis: &'r Redis, roles: &'r Roles) -> impl Iterator<Item = &'r Redis> {
+    let own = with_masters(vec![redis], roles);
+    roles.redis.iter().filter(move |other| overlap(&own, &with_masters(vec![other], roles)))
 }
 
 fn overlap(these: &[&Redis], those: &[&Redis]) -> bool {
@@ -177,6 +187,16 @@ spec: {{containers: [{{name: {name}, image: 'redis:7.0', command: [sh, -c, '{scr
         }
         let roles = Roles::of(&ManifestSet::parse(&yaml, "all.yaml").expect("manifests"));
         assert_eq!(sentinels_of(&roles.redis[0], &roles, true)[0].1, counts_for_a);
+    }
+
+    #[test]
+    fn the_replica_of_a_replica_in_another_namespace_counts() {
+        let far = [("b", "--replicaof a.default 6379"), ("c", "--replicaof b 6379"), ("d", "")];
+        let far = far.map(|(name, options)| server(name, &format!("exec redis-server {options}"))).concat();
+        let yaml = server("a", "exec redis-server") + &far.replace("metadata: {", "metadata: {namespace: far, ");
+        let roles = Roles::of(&ManifestSet::parse(&yaml, "all.yaml").expect("manifests"));
+        let names: Vec<_> = replication(&roles.redis[0], &roles).map(|member| member.server.id.workload.name.as_str()).collect();
+        assert_eq!(names, ["a", "b", "c"]);
     }
 
     #[test]
