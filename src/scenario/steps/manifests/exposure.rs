@@ -17,11 +17,6 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     let (set, roles) = (world.stage.set()?, world.stage.roles()?);
     let redis = world.stage.redis()?;
     let mut workloads = [vec![redis.workload.clone()], world.other_redis()?].concat();
-    if world.stage.case.redis.is_none() {
-        for member in replication(&redis.role, &roles).filter(|member| member.server.replicas != Some(0)) {
-            push_new(&mut workloads, member.server.id.workload.clone());
-        }
-    }
     let mut uncertain = Vec::new();
     let is_named = world.stage.case.redis.is_some() && roles.redis.len() > 1;
     for (sentinel, belongs) in sentinels_of(&redis.role, &roles, is_named) {

@@ -32,10 +32,15 @@ pub(crate) struct Redis {
     pub(in crate::scenario::steps) data_in_container: bool,
 }
 
+/// The Redis of a scenario that names none. Steps reach only its peers.
+fn first_master(roles: &Roles) -> &roles::Redis {
+    roles.redis.iter().find(|redis| !redis.replicates).unwrap_or(&roles.redis[0])
+}
+
 /// Whether the Redis of a set are one master with its replicas, or the nodes of one cluster.
 fn is_one_deployment(roles: &Roles) -> bool {
     let masters = roles.redis.iter().filter(|redis| !redis.replicates && !redis.is_cluster()).count();
-    let parts = peers(roles, &roles.redis[0]).iter().filter(|(_, is_sentinel)| !is_sentinel).count();
+    let parts = peers(roles, first_master(roles)).iter().filter(|(_, is_sentinel)| !is_sentinel).count();
     parts == roles.redis.len() && masters + usize::from(roles.redis.iter().any(roles::Redis::is_cluster)) <= 1
 }
 
@@ -54,7 +59,7 @@ impl Redis {
             (Some(index), all) => all.get(index).ok_or_else(|| Failure::broken("the set has fewer Redis than when it was read"))?,
             (None, [only]) => only,
             (None, []) => return Err(Failure::absent("no container runs Redis")),
-            (None, _) if is_one_deployment(roles) => roles.redis.iter().find(|redis| !redis.replicates).unwrap_or(&roles.redis[0]),
+            (None, _) if is_one_deployment(roles) => first_master(roles),
             (None, several) => {
                 let names: Vec<String> =
                     several.iter().map(|redis| format!("{} at {}", redis.server.id.workload, redis.server.id.place)).collect();
@@ -142,5 +147,34 @@ impl Stage {
         let (object, redis) = (self.redis_object()?, self.redis()?);
         let pointer = format!("{}/spec/terminationGracePeriodSeconds", redis.template);
         Ok(Duration::from_secs(object.json.pointer(&pointer).and_then(Value::as_u64).unwrap_or(30)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_that_steps_cannot_reach_is_not_part_of_the_deployment() {
+        let pods = [("far", "b", "--replicaof a.near 6379"), ("far", "c", "--replicaof b 6379"), ("near", "a", "")];
+        let mut pods = pods.map(|(namespace, name, options)| {
+            format!(
+                "---
+apiVersion: v1
+kind: Service
+metadata: {{name: {name}, namespace: {namespace}}}
+spec: {{selector: {{app: {name}}}, ports: [{{port: 6379}}]}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {{name: {name}, namespace: {namespace}, labels: {{app: {name}}}}}
+spec: {{containers: [{{name: redis, image: 'redis:7.0', command: [sh, -c, 'exec redis-server {options}']}}]}}
+"
+            )
+        });
+        let is_one = |pods: &[String]| is_one_deployment(&Roles::of(&ManifestSet::parse(&pods.concat(), "all.yaml").expect("manifests")));
+        assert!(!is_one(&pods));
+        pods[1].clear();
+        assert!(is_one(&pods));
     }
 }
