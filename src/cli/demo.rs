@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     base::wait::{at_most, pause},
+    config_file::Systems,
     report::{Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large, nearby, shell_words, show},
     scenario::{case::Case, run::Keeping, unmeasured::Asked},
     systems::BUILT_INS,
@@ -143,7 +144,9 @@ impl Demo {
         let what = self.what();
         let mut config = arguments.config()?;
         // The tour shows the built-in systems, whatever the user's are called.
-        config.systems.own.retain(|_, _| !self.tour);
+        if self.tour {
+            config.systems = Systems::default();
+        }
         let mut session = Session::open(&what, &config, display, false, Keeping::default())?;
         let of_selection = session.remarks().into_iter().filter(|_| !self.tour);
         let origins = session.origins(&what);

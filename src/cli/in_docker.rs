@@ -99,7 +99,7 @@ fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
     let runtime = Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
     let mut images = BTreeSet::new();
     let named = what.names_given();
-    let systems = config.systems.own.keys().filter(|name| named.is_empty() || named.contains(name));
+    let systems = config.systems.sources.keys().filter(|name| named.is_empty() || named.contains(name));
     let all: Vec<Selection> = systems.flat_map(|name| what.with_variants(name, config)).chain([what.clone()]).collect();
     for (path, options) in all.iter().flat_map(|one| one.manifests().map(move |path| (path, one.load_options(config)))) {
         match runtime.block_on(images_of(&path.to_string_lossy(), what.run_applications().as_ref(), &options)) {
@@ -115,11 +115,11 @@ fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf>
     let mut all = what.reads(config);
     all.extend(file.map(Path::to_path_buf).or_else(|| Some(PathBuf::from(config_file::FILE)).filter(|path| path.is_file())));
     let root = config.root();
-    for (name, system) in &config.systems.own {
+    for (name, source) in &config.systems.sources {
         all.extend(what.with_variants(name, config).iter().flat_map(|one| one.reads(config)));
         // The config file is read there too, and needs the manifests that `--manifests` replaces.
-        all.extend(config.systems.sources.get(name).into_iter().flat_map(|source| source.manifests.clone()).filter(|path| path.exists()));
-        all.push(system.features.clone());
+        all.extend(source.manifests.iter().filter(|path| path.exists()).cloned());
+        all.extend(config.systems.own.get(name).map(|system| system.features.clone()));
         all.extend(config.named_files(name).into_iter().filter(|path| path.exists()));
     }
     // What marks the root: a file in a work tree, else a folder.

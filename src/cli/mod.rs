@@ -159,7 +159,7 @@ impl Arguments {
         let done = match &self.command {
             Command::Verify(verify) if verify.dry_run => verify.dry_run(self).map(Into::into),
             Command::Verify(verify) => verify.check(self).and_then(|what| self.run(&what)),
-            Command::Mutate(mutate) => mutate.check(self).and_then(|()| self.run(&mutate.what.or_everything())),
+            Command::Mutate(mutate) => mutate.check(self).and_then(|()| self.run(&mutate.what.or_everything(&self.config()?))),
             Command::Demo(demo) => demo.check(self).and_then(|()| self.run(&demo.what())),
             Command::Gate(gate) => gate.run(self).map(Into::into),
             Command::Fix(fix) => fix.run(self).map(Into::into),
@@ -225,7 +225,7 @@ impl Arguments {
         if let Command::Verify(verify) = &self.command {
             verify.replace_features(&mut config);
         }
-        Ok(Config { built_ins: BUILT_INS, ..config })
+        config.with_built_ins(BUILT_INS).map_err(Problem::usage)
     }
 }
 

@@ -104,7 +104,7 @@ impl Mutate {
 
     /// What is tested. A team's systems run the applications of the config file, as in `verify`.
     fn what(&self, config: &Config) -> What {
-        let mut what = self.what.or_everything();
+        let mut what = self.what.or_everything(config);
         what.applications = if what.selection().names_given().iter().all(|name| config.systems.own.contains_key(name)) {
             config.run_applications.clone()
         } else {

@@ -110,10 +110,16 @@ pub(super) fn jobs(place: &Place) -> u16 {
 
 impl What {
     /// The same, or where no system was named all that come with the product, one of them for the generic features as well.
-    pub(super) fn or_everything(&self) -> Self {
+    /// If the config file gives manifests to some of them, only those.
+    pub(super) fn or_everything(&self, config: &Config) -> Self {
         if !self.names.is_empty() {
             return self.clone();
         }
+        let configured: Vec<String> = config.systems.built_in_names().cloned().collect();
+        if !configured.is_empty() {
+            return self.with_names(configured);
+        }
+
         let systems = BUILT_INS.names().map(ToOwned::to_owned);
         let generic = BUILT_INS.systems().filter(|system| system.generic_mutants != GenericMutants::None && is_checkout(Root::CURRENT));
         let generic = generic.map(BuiltIn::generic_manifests);
@@ -138,7 +144,7 @@ impl What {
 
     /// The same for the current folder, if it names nothing and the config file has no system.
     pub(super) fn or_here(&self, config: &Config) -> Self {
-        let is_open = self.names.is_empty() && self.manifests.is_empty() && config.systems.own.is_empty();
+        let is_open = self.names.is_empty() && self.manifests.is_empty() && config.systems.sources.is_empty();
         Self { names: if is_open { vec![".".into()] } else { self.names.clone() }, ..self.clone() }
     }
 
@@ -147,13 +153,14 @@ impl What {
         if !self.names.is_empty() || !self.manifests.is_empty() {
             return self.clone();
         }
-        let paths = config.limits.keys().chain(config.systems.own.values().map(|system| &system.manifests)).filter(|path| path.exists());
+        let of_systems = config.systems.sources.values().filter_map(|source| source.manifests.last());
+        let paths = config.limits.keys().chain(of_systems).filter(|path| path.exists());
         let paths: BTreeMap<PathBuf, &PathBuf> = paths.map(|path| (path.canonicalize().unwrap_or_else(|_| path.clone()), path)).collect();
         let outermost = paths.iter().filter(|(real, _)| !real.ancestors().skip(1).any(|parent| paths.contains_key(parent)));
         let is_system = |name: &str| config.systems.own.contains_key(name) || BUILT_INS.find(name).is_some();
         let paths =
             outermost.map(|(_, path)| path.display().to_string()).map(|path| if is_system(&path) { format!("./{path}") } else { path });
-        Self { is_configured: true, ..self.with_names(config.systems.own.keys().cloned().chain(paths).collect()) }.or_here(config)
+        Self { is_configured: true, ..self.with_names(config.systems.sources.keys().cloned().chain(paths).collect()) }.or_here(config)
     }
 
     pub(super) fn selection(&self) -> Selection {

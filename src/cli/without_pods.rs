@@ -31,7 +31,7 @@ pub(super) fn explain(arguments: &Arguments) {
 fn print_predictions(arguments: &Arguments, what: &What) -> Result<(), Problem> {
     let config = arguments.config()?;
     let all = Selection { old: None, ..what.or_here(&config).selection() };
-    let (systems, others): (Vec<_>, Vec<_>) = all.names(&config)?.into_iter().partition(|name| config.systems.own.contains_key(name));
+    let (systems, others): (Vec<_>, Vec<_>) = all.names(&config)?.into_iter().partition(|name| config.systems.sources.contains_key(name));
     let without_names = Selection { names: Vec::new(), ..all.clone() };
     let mut selections: Vec<_> = systems.iter().map(|name| without_names.of_system(name, &config)).collect();
     if !others.is_empty() {

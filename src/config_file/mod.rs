@@ -240,6 +240,12 @@ pub enum ConfigError {
 }
 
 impl Config {
+    /// Adds the systems that come with the program. Only those may lack `features`.
+    pub(crate) fn with_built_ins(self, built_ins: BuiltIns) -> Result<Self, ConfigError> {
+        self.systems.check_built_in(built_ins)?;
+        Ok(Self { built_ins, ..self })
+    }
+
     /// The sections that change what the steps of a system do, as a text to compare.
     pub(crate) fn read_by_steps(&self, system: &str) -> String {
         format!("{:?} {:?}", self.systems.start.get(system), self.mcp)

@@ -1,9 +1,10 @@
-//! The key `systems` of the config file. An entry with only `documents` and `exempt` is for a built-in system.
+//! The key `systems` of the config file. An entry without `features` is for a built-in system.
 
 use super::{ConfigError, Exemption, SystemPaths, existing};
 use crate::{
     base::root::{Root, Under as _},
-    manifest::{compose::is_compose_file, is_chart_reference, normal},
+    manifest::{Place, compose::is_compose_file, is_chart_reference, normal},
+    plan::built_in::BuiltIns,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
@@ -16,8 +17,11 @@ use std::{
 /// What the config file says about systems, by their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Systems {
-    /// Of several Compose files, `manifests` is the last.
+    /// Those with features of their own. Of several Compose files, `manifests` is the last.
     pub(crate) own: BTreeMap<String, SystemPaths>,
+    /// Those with manifests and without features, each with its line.
+    built_in: BTreeMap<String, Place>,
+    /// The manifests of both kinds.
     pub(crate) sources: BTreeMap<String, Source>,
     /// By system and name. One without manifests has those of its system.
     pub(crate) variants: BTreeMap<String, BTreeMap<String, Source>>,
@@ -112,8 +116,8 @@ macro_rules! with_source {
 }
 
 with_source! {
-    /// Features, and the manifests that they are about. A built-in system takes only `documents` and `exempt`.
-    #[schemars(rename = "System", extend("anyOf" = [{"required": ["features", "manifests"]}, {"propertyNames": {"enum": ["documents", "exempt"]}, "minProperties": 1}]))]
+    /// Features, and the manifests that they are about. A built-in system needs no `features`.
+    #[schemars(rename = "System", extend("anyOf" = [{"required": ["manifests"]}, {"propertyNames": {"enum": ["documents", "exempt"]}, "minProperties": 1}]))]
     struct Entry {
         /// A folder of `.feature` files, or one file.
         features: Option<PathBuf>,
@@ -141,20 +145,25 @@ with_source! {
 impl<'de> Deserialize<'de> for Systems {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut systems = Self::default();
-        for (name, entry) in BTreeMap::<String, Entry>::deserialize(deserializer)? {
+        for (name, Spanned { value: entry, referenced, .. }) in BTreeMap::<String, Spanned<Entry>>::deserialize(deserializer)? {
             let source = entry.source(&Source::default());
             let variants: BTreeMap<_, _> = entry.variants.iter().map(|(name, variant)| (name.clone(), variant.source(&source))).collect();
             let has_no_own_keys = source == Source::default() && variants.is_empty() && entry.start.is_none();
             match (entry.features, source.manifests.last().cloned()) {
                 (Some(features), Some(manifests)) => {
                     systems.own.insert(name.clone(), SystemPaths { features, manifests });
-                    systems.sources.insert(name.clone(), source);
-                    systems.variants.insert(name.clone(), variants);
-                    systems.start.extend(entry.start.map(|start| (name.clone(), start)));
+                }
+                (None, Some(_)) => {
+                    systems.built_in.insert(name.clone(), Place { line: referenced.line(), ..Place::default() });
                 }
                 (None, None) if (!entry.documents.is_empty() || entry.exempt.is_some()) && has_no_own_keys => {}
-                (Some(_), None) => return Err(D::Error::missing_field("manifests")),
-                (None, _) => return Err(D::Error::missing_field("features")),
+                (_, None) => return Err(D::Error::missing_field("manifests")),
+            }
+
+            if !source.manifests.is_empty() {
+                systems.sources.insert(name.clone(), source);
+                systems.variants.insert(name.clone(), variants);
+                systems.start.extend(entry.start.map(|start| (name.clone(), start)));
             }
             systems.exemptions.extend(entry.exempt.into_iter().flatten().map(|(id, reason)| Exemption::new(&name, id, &reason)));
             systems.documents.insert(name, entry.documents);
@@ -174,6 +183,19 @@ impl JsonSchema for Systems {
 }
 
 impl Systems {
+    /// Refuses a system that has no features and is not built in.
+    pub(super) fn check_built_in(&self, built_ins: BuiltIns) -> Result<(), ConfigError> {
+        let Some((name, place)) = self.built_in.iter().find(|(name, _)| built_ins.find(name).is_none()) else { return Ok(()) };
+        let known = Vec::from_iter(built_ins.names()).join(", ");
+        let problem = format!("missing field `features` in systems.{name}; only the built-in systems ({known}) need none");
+        Err(ConfigError::Invalid { place: place.to_string(), problem })
+    }
+
+    /// The built-in systems that have manifests here.
+    pub(crate) fn built_in_names(&self) -> impl Iterator<Item = &String> {
+        self.built_in.keys()
+    }
+
     pub(crate) fn exemption(&self, system: &str, guarantee: &str) -> Option<&Exemption> {
         self.exemptions.iter().find(|exemption| exemption.system == system && exemption.guarantee == guarantee)
     }
@@ -187,14 +209,22 @@ impl Systems {
 
     /// Checks the entries and resolves their paths against the folder of the config file. The `unwritten` feature need not exist.
     pub(super) fn resolve(&mut self, folder: &Path, file: &Path, unwritten: Option<&Path>, root: &Root) -> Result<(), ConfigError> {
-        // The three maps have the same keys.
-        for (((name, paths), source), variants) in self.own.iter_mut().zip(self.sources.values_mut()).zip(self.variants.values_mut()) {
+        for (name, paths) in &mut self.own {
             paths.features = match unwritten.filter(|feature| normal(&folder.join(&paths.features)) == normal(feature)) {
                 Some(feature) => feature.to_owned(),
                 None => existing(folder, &paths.features, file, format!("systems.{name}.features"), root)?,
             };
+        }
+        for place in self.built_in.values_mut() {
+            place.file = file.to_owned().into();
+        }
+
+        // The two maps have the same keys.
+        for ((name, source), variants) in self.sources.iter_mut().zip(self.variants.values_mut()) {
             source.resolve(folder, file, &format!("systems.{name}"), root)?;
-            paths.manifests = source.manifests.last().cloned().unwrap_or_default();
+            if let Some(paths) = self.own.get_mut(name) {
+                paths.manifests = source.manifests.last().cloned().unwrap_or_default();
+            }
             for (variant, source) in variants {
                 source.resolve(folder, file, &format!("systems.{name}.variants.{variant}"), root)?;
             }

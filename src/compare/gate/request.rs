@@ -44,6 +44,6 @@ impl Request<'_> {
     pub(super) fn config(&self, root: &Root) -> Result<Config, Problem> {
         let config = Config::find(self.config.as_deref(), root).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
         (self.check_config)(&config)?;
-        Ok(Config { built_ins: self.built_ins, ..config })
+        config.with_built_ins(self.built_ins).map_err(Problem::usage)
     }
 }

@@ -222,7 +222,7 @@ impl Selection {
     pub(crate) fn names(&self, config: &Config) -> Result<Vec<String>, Problem> {
         let root = self.trust.root();
         let known: Vec<&str> = config.systems.own.keys().map(String::as_str).chain(config.built_ins.names()).collect();
-        let names: Vec<String> = if self.names.is_empty() { config.systems.own.keys().cloned().collect() } else { self.names.clone() };
+        let names: Vec<String> = if self.names.is_empty() { config.systems.sources.keys().cloned().collect() } else { self.names.clone() };
         if names.is_empty() {
             let known = known.join(", ");
             return Err(Problem::usage(format!("nothing to test: name a path to manifests or a system ({known})")));

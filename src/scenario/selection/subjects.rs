@@ -123,7 +123,7 @@ impl Selection {
 
     fn subject(&self, (system, remarks): Chosen, config: &Config) -> Arc<Subject> {
         let variants = self.variants(&system.name, config).map(|(name, variant)| {
-            let manifests = variant.manifests_given().unwrap_or(&system.manifests).to_owned();
+            let manifests = variant.manifests_given().filter(|path| *path != system.tree).unwrap_or(&system.manifests).to_owned();
             let system = System { name: system.name.clone(), documents: Vec::new(), tree: manifests.clone(), manifests };
             (name.clone(), variant.configured(system, config, Parts { is_variant: true, ..Parts::default() }))
         });
@@ -189,11 +189,13 @@ impl Selection {
             }));
             return Ok((System { name: name.into(), documents, tree: manifests.clone(), manifests }, remarks));
         }
-        let system = System::among(config.built_ins, name, home, self.manifests_given(), root).map_err(|error| match error {
+
+        let configured = self.of_system(name, config);
+        let system = System::among(config.built_ins, name, home, configured.manifests_given(), root).map_err(|error| match error {
             unknown @ SystemError::Unknown { .. } => Problem::usage(unknown),
             other => Problem::from(anyhow::Error::from(other)),
         })?;
-        Ok((system, if is_built_in && !is_checkout(root) { self.unused_folders(name, config) } else { Vec::new() }))
+        Ok((system, if is_built_in && !is_checkout(root) { configured.unused_folders(name, config) } else { Vec::new() }))
     }
 
     /// Remarks on the user's folders that are named like a built-in system.

@@ -7,14 +7,14 @@ use std::path::Path;
 impl Selection {
     /// The same with the keys of this system. Any other name has none.
     pub(crate) fn of_system(&self, name: &str, config: &Config) -> Self {
-        let Some(source) = config.systems.sources.get(name).filter(|_| config.systems.own.contains_key(name)) else { return self.clone() };
+        let Some(source) = config.systems.sources.get(name) else { return self.clone() };
         let manifests = if self.manifests.is_empty() { &source.manifests } else { &self.manifests };
         Self { manifests: manifests.clone(), ..self.after(source) }
     }
 
     /// The same for each variant of a system.
     pub(crate) fn variants<'c>(&'c self, name: &str, config: &'c Config) -> impl Iterator<Item = (&'c String, Self)> + use<'c> {
-        let variants = config.systems.variants.get(name).filter(|_| config.systems.own.contains_key(name));
+        let variants = config.systems.variants.get(name);
         let of_system = self.of_system(name, config).manifests;
         variants.into_iter().flatten().map(move |(name, source)| {
             let manifests = if source.manifests.is_empty() { &of_system } else { &source.manifests };
