@@ -29,6 +29,9 @@ pub(crate) type Environment = Vec<(OsString, OsString)>;
 pub(crate) struct Confinement {
     /// The folder with this version of the repository.
     pub(crate) top: PathBuf,
+    /// The folders into which this process has copied a part of it.
+    #[serde(skip)]
+    pub(crate) copies: Vec<PathBuf>,
     /// It is the base: everything is admitted and recorded.
     pub(crate) is_base: bool,
     /// Paths outside the repository, and URLs.
@@ -103,8 +106,15 @@ impl Trust {
         Self { confinement, root: self.root.clone() }
     }
 
+    /// Lets a copy of a folder of the repository count as a part of it.
+    pub(crate) fn admit_copy(&self, folder: &Path) {
+        self.with(|confinement| confinement.copies.push(resolved(folder, &self.root)));
+    }
+
     pub(crate) fn is_inside(&self, path: &Path) -> bool {
-        self.with(|confinement| confinement.top.clone()).is_none_or(|top| resolved(path, &self.root).starts_with(top))
+        let Some((top, copies)) = self.with(|confinement| (confinement.top.clone(), confinement.copies.clone())) else { return true };
+        let path = resolved(path, &self.root);
+        path.starts_with(top) || copies.iter().any(|copy| path.starts_with(copy))
     }
 
     /// Whether the path is in the repository, or the base uses it too.

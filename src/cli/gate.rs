@@ -57,6 +57,10 @@ pub(super) struct Gate {
     #[arg(long)]
     strict: bool,
 
+    /// Stop at the first regression that is not accepted, and name what did not run.
+    #[arg(long)]
+    fail_fast: bool,
+
     /// Let the change run its own programs and shell steps, and read this machine's files and variables.
     #[arg(long)]
     trust_change: bool,
@@ -85,7 +89,9 @@ impl Gate {
         compared.command = self.command(arguments);
         // An error gets its reports too, or an older green comment would stay.
         compared.changes.error = done.as_ref().err().map(|problem| Ending { exit: problem.exit, reason: format!("{:#}", problem.error) });
-        if let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format && (done.is_ok() || format.name != "text")) {
+        let is_interrupted = done.as_ref().is_err_and(|problem| problem.exit == Exit::Interrupted);
+        let has_results = done.is_ok() || is_interrupted;
+        if let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format && (has_results || format.name != "text")) {
             print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
         }
         let written = self.reports.iter().map(|report| report.write(&compared));
@@ -104,6 +110,8 @@ impl Gate {
             here,
             base: &self.base,
             staged: self.staged,
+            fail_fast: self.fail_fast,
+            jobs: self.what.jobs(),
             trust_change: self.trust_change,
             variables: &self.variables,
             progress: print_error,
@@ -123,7 +131,8 @@ impl Gate {
         let events: Vec<String> = self.events.iter().map(ToString::to_string).collect();
         let events = events.iter().flat_map(|event| ["--event", event]);
         let variables = self.variables.iter().flat_map(|name| ["--env", name]);
-        let flags = [("--strict", self.strict), ("--staged", self.staged), ("--trust-change", self.trust_change)];
+        let flags =
+            [("--strict", self.strict), ("--staged", self.staged), ("--fail-fast", self.fail_fast), ("--trust-change", self.trust_change)];
         let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag));
         let rest = options.iter().chain(what.names_given()).map(String::as_str);
         command_line(["gate", "--base", &self.base].into_iter().chain(events).chain(variables).chain(flags).chain(rest))

@@ -122,6 +122,7 @@ fn reads(config: &Config, file: Option<&Path>, what: &Selection) -> Vec<PathBuf>
         all.extend(config.systems.own.get(name).map(|system| system.features.clone()));
         all.extend(config.named_files(name).into_iter().filter(|path| path.exists()));
     }
+    all.extend(config.systems.features_of_base.values().cloned());
     // What marks the root: a file in a work tree, else a folder.
     all.extend([".git", ".git/HEAD"].map(|name| root.join(name)).into_iter().filter(|path| path.is_file()));
     all.extend(config.images.values().filter(|program| program.components().count() > 1).cloned());

@@ -14,7 +14,7 @@ use crate::{
         applications::{Applications, Usage},
         roles::Redis,
     },
-    plan::built_in::BuiltIns,
+    plan::built_in::{BuiltIn, BuiltIns},
     targets::image_store::{ImageError, Registries},
 };
 use bytesize::ByteSize;
@@ -244,6 +244,11 @@ impl Config {
     pub(crate) fn with_built_ins(self, built_ins: BuiltIns) -> Result<Self, ConfigError> {
         self.systems.check_built_in(built_ins)?;
         Ok(Self { built_ins, ..self })
+    }
+
+    /// The built-in system of this name, unless the file replaces its features.
+    pub(crate) fn built_in(&self, name: &str) -> Option<&'static BuiltIn> {
+        self.built_ins.find(name).filter(|_| !self.systems.own.contains_key(name))
     }
 
     /// The sections that change what the steps of a system do, as a text to compare.

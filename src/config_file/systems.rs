@@ -30,6 +30,8 @@ pub(crate) struct Systems {
     /// The only workloads that start beside Redis, for each system that names them.
     pub(crate) start: BTreeMap<String, Vec<String>>,
     pub(crate) exemptions: Vec<Exemption>,
+    /// The features that `gate` runs in place of those of a built-in system.
+    pub(crate) features_of_base: BTreeMap<String, PathBuf>,
 }
 
 /// The arguments with which `verify PATH` would test the same manifests.

@@ -20,7 +20,7 @@ pub(crate) use object::{
     git::Revision,
     guard,
     image::Family,
-    index::Index,
+    index::{Index, leads_to},
     meaning::meaning,
     network_policy, resources, setters,
     yaml::only_document,

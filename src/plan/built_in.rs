@@ -22,6 +22,8 @@ pub(crate) struct BuiltIn {
     pub(crate) id_prefix: &'static str,
     /// The kustomization that its document applies.
     pub(crate) entry: &'static str,
+    /// The files that its steps look for in and above the folder of its manifests.
+    pub(crate) files: &'static [&'static str],
     /// The topics of its steps, with paths below `src/systems/`.
     pub(crate) topics: &'static [Topic],
     pub(crate) servers: &'static [ExampleServer],
@@ -73,6 +75,7 @@ impl BuiltIn {
             name,
             id_prefix,
             entry: ".",
+            files: &[],
             topics: &[],
             servers: &[],
             mutants: &[],

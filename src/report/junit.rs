@@ -87,8 +87,9 @@ pub(super) fn change(compared: &Compared, _: &Style) -> String {
         suite.add_test_case(case(&change.system, &format!("{}: {}", change.subject, change.what), status, &findings));
     }
     let undecided = changes.undecided.iter().map(|reason| ("not tested", Status::skipped(), reason));
+    let not_run = changes.not_run.iter().map(|left| ("not run", Status::skipped(), &left.system));
     let error = changes.error.iter().map(|error| ("not tested", Status::non_success(Error), &error.reason));
-    for (name, mut status, reason) in undecided.chain(error) {
+    for (name, mut status, reason) in undecided.chain(not_run).chain(error) {
         status.set_message(reason.as_str());
         suite.add_test_case(case("gate", name, status, &[]));
     }

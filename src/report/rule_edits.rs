@@ -5,7 +5,26 @@ use crate::verdicts::change::{EditKind, RuleEdit};
 /// Of each version. The JSON report has all.
 const MOST_LINES: usize = 8;
 
-pub(super) fn heading(RuleEdit { system, id, promise, edit, .. }: &RuleEdit) -> String {
+/// More added or removed Rules than this share a line.
+const MOST_RULES: usize = 8;
+
+/// The heading and the diff of each edit.
+pub(super) fn listed(edits: &[RuleEdit]) -> Vec<(String, Vec<String>)> {
+    let mut all = Vec::new();
+    for alike in edits.chunk_by(|one, next| one.system == next.system && one.edit == next.edit) {
+        let RuleEdit { system, edit, .. } = &alike[0];
+        if alike.len() > MOST_RULES && matches!(edit, EditKind::Added | EditKind::Removed) {
+            let verb = if *edit == EditKind::Added { "added" } else { "removed" };
+            let ids: Vec<&str> = alike.iter().map(|rule| rule.id.as_str()).collect();
+            all.push((format!("{system}: {} Rules are {verb}: {}", ids.len(), ids.join(", ")), Vec::new()));
+        } else {
+            all.extend(alike.iter().map(|rule| (heading(rule), diff(rule))));
+        }
+    }
+    all
+}
+
+fn heading(RuleEdit { system, id, promise, edit, .. }: &RuleEdit) -> String {
     let what = match edit {
         EditKind::Added => "is added",
         EditKind::Extended => "has more scenarios",
@@ -20,7 +39,7 @@ pub(super) fn heading(RuleEdit { system, id, promise, edit, .. }: &RuleEdit) -> 
 }
 
 /// Both versions, without the lines that they share at their beginning and their end.
-pub(super) fn diff(RuleEdit { before, after, .. }: &RuleEdit) -> Vec<String> {
+fn diff(RuleEdit { before, after, .. }: &RuleEdit) -> Vec<String> {
     let start = before.iter().zip(after).take_while(|(old, new)| old == new).count();
     let end = before[start..].iter().rev().zip(after[start..].iter().rev()).take_while(|(old, new)| old == new).count();
     let mut lines = Vec::new();

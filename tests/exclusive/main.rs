@@ -11,6 +11,7 @@ mod limits;
 #[cfg(feature = "docker")]
 #[path = "../support/official.rs"]
 mod official;
+mod pull_requests;
 #[cfg(feature = "docker")]
 #[path = "../support/registry.rs"]
 mod registry;

@@ -66,6 +66,13 @@ fn mutate_still_reports_the_mistakes_in_a_team_s_system() {
 }
 
 #[test]
+fn the_gate_of_a_built_in_system_can_still_end_early() {
+    let output = shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("fail-fast.sh"));
+    assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stderr));
+    are_as_listed(include_str!("fail-fast.tsv"), &[json(&String::from_utf8_lossy(&output.stdout))]);
+}
+
+#[test]
 fn a_guarantee_can_still_be_exempt() {
     let output = shop::run(tempfile::tempdir().expect("a folder").path(), include_str!("exemptions.sh"));
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));

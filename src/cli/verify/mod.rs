@@ -189,7 +189,11 @@ impl Verify {
         for (name, features) in self.comparison().features {
             // They may name guarantees that these features lack.
             config.systems.exemptions.retain(|exemption| exemption.system != name);
-            config.systems.own.entry(name).and_modify(|system| system.features = features);
+            if let Some(system) = config.systems.own.get_mut(&name) {
+                system.features = features;
+            } else {
+                config.systems.features_of_base.insert(name, features);
+            }
         }
     }
 

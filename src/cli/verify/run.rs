@@ -198,7 +198,10 @@ impl<'a> Verification<'a> {
             verdict.add_untested(&subject.system.name, subject.untested());
         }
         self.coverage.iter().for_each(|coverage| verdict.cite(coverage));
-        verdict.remarks.extend(crowded(&verdict));
+        // A comparison shows no times.
+        if !self.settings.flags.is_comparison() {
+            verdict.remarks.extend(crowded(&verdict));
+        }
         verdict
     }
 

@@ -75,7 +75,7 @@ async fn variant(sides: &mut [Side<'_>; 2], name: &str, values: &[String], file:
         what.charts.set.extend_from_slice(values);
         what.values.extend(file.map(Path::to_owned));
         let Ok(state) = state_with(side, name, &what).await else { return Ok(None) };
-        let with = |state: State| State { switches: values.to_vec(), values: file.map(Path::to_owned), runs_alone: true, ..state };
+        let with = |state: State| State { switches: values.to_vec(), values: file.map(Path::to_owned), needs_arguments: true, ..state };
         set.put(index, state.map(with));
         set.sources.extend(side.inputs[name].files.iter().cloned());
     }

@@ -83,8 +83,8 @@ impl Unused {
 /// The config file and the paths of its systems; nothing if it has only examples, or cannot be read in this version.
 fn files_of_systems(version: &Version, file: &Path) -> Vec<PathBuf> {
     let Ok(Config { systems, .. }) = Config::read(&version.top.join(file)) else { return Vec::new() };
-    let paths = systems.own.keys().flat_map(|name| systems.files(name)).filter_map(|path| version.in_repository(path));
-    let mut manifests = systems.own.values().filter_map(|system| version.in_repository(&system.manifests));
+    let paths = systems.sources.keys().flat_map(|name| systems.files(name)).filter_map(|path| version.in_repository(path));
+    let mut manifests = systems.sources.values().filter_map(|source| version.in_repository(source.manifests.last()?));
     if manifests.all(|path| is_example(Path::new(""), &path) && is_example(Path::new(""), file)) {
         return Vec::new();
     }
@@ -116,7 +116,7 @@ pub(super) fn read(
                 changes.undecided.push(format!("{} is gone, and its guarantees were not compared", other.display()));
             }
             if Config::read(&base.top.join(other)).is_ok_and(|config| !config.systems.start.is_empty()) {
-                old.systems.start = new.systems.own.keys().map(|system| (system.clone(), Vec::new())).collect();
+                old.systems.start = new.systems.sources.keys().map(|system| (system.clone(), Vec::new())).collect();
             }
         }
         return Ok([old, new]);
@@ -146,11 +146,11 @@ pub(super) fn read(
 
 /// Lets a change start only the workloads that the `text` of the base's broken config file names, if that limits them.
 fn keep_start(text: &str, old: &mut Config, new: &Config) {
-    if !old.systems.own.is_empty() || !text.contains("start:") {
+    if !old.systems.sources.is_empty() || !text.contains("start:") {
         return;
     }
     let words: BTreeSet<&str> = words_of(text).collect();
-    for system in new.systems.own.keys() {
+    for system in new.systems.sources.keys() {
         let named = new.systems.start.get(system).into_iter().flatten().filter(|workload| words.contains(workload.as_str()));
         old.systems.start.insert(system.clone(), named.cloned().collect());
     }

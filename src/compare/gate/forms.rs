@@ -98,10 +98,11 @@ impl Form<'_> {
         let name = self.names[declaring.version.side].as_ref()?;
         let what = side.version.what(side.asked);
         match self.variant {
-            None => Some(what.of_system(name, &declaring.config)),
-            Some(wanted) => {
-                what.variants(name, &declaring.config).find(|(variant, _)| *variant == wanted[declaring.version.side]).map(|(_, what)| what)
-            }
+            None => Some(what.of_system(name, &declaring.config).applied_by(name, &declaring.config)),
+            Some(wanted) => what
+                .variants(name, &declaring.config)
+                .find(|(variant, _)| *variant == wanted[declaring.version.side])
+                .map(|(_, what)| what.applied_by(name, &declaring.config)),
         }
     }
 

@@ -1,13 +1,14 @@
-//! Runs the sets that differ, repeats what may be a race, and applies what the change accepts.
+//! Compares the results of both versions, and applies what the change accepts.
 
 use super::{
     loss::Loss,
     request::Request,
-    rules::Rules,
+    rules::{Rules, is_result_of},
     set::Set,
-    tried::{Runs, Tried},
+    state::State,
+    tried::Tried,
+    unguarded,
     uses::Uses,
-    version::Version,
 };
 use crate::{
     config_file::Config,
@@ -17,68 +18,92 @@ use crate::{
     },
     rules::{Category, category},
     scenario::{
-        problem::Problem,
+        case::Case,
         protocol::{Remark, RemarkKind, Results},
+        run::mark_untried,
         selection::Choice,
     },
-    survival::{Event, Fate, run::unmet_need},
+    survival::{Event, Fate},
     verdicts::{
         Outcome, Reported, Standing, Verdict,
-        change::{Change, Changes, Found, GuaranteeRuns, Turn},
-        finding::{Finding, Severity},
+        change::{Changes, Found, GuaranteeRuns, Turn},
+        finding::{Finding, Gap, Severity},
         rule_ids::{WAY_CLOSED, WORKLOAD_NOT_RESTARTED},
     },
 };
 use std::path::{Path, PathBuf};
 
-/// A fair coin on both sides looks worse three times in a row once in 64 changes.
-const REPEATS: usize = 2;
+/// Turns results into [`Changes`]. It runs nothing.
+pub(super) struct Judge<'j> {
+    pub(super) configs: &'j [Config; 2],
+    pub(super) asked: &'j Request<'j>,
+    /// The sets that differ.
+    pub(super) all: &'j [Set],
+}
 
-/// Adds to `changes` what the change does to these sets.
-pub(super) async fn judge(
-    versions: &[Version; 2],
-    configs: &[Config; 2],
-    all: &[Set],
-    asked: &Request<'_>,
-    changes: &mut Changes,
-) -> Result<(), Problem> {
-    let is_stopped =
-        |set: &Set| set.losses.iter().any(|loss| loss.stops_redis && reason(configs, &loss.finding.id, Some(&set.name)).is_none());
-    // `--guarantee` names Rules of a system, which its events are not.
-    let is_left_out = |set: &Set| !asked.what.guarantees.is_empty() && set.states.iter().flatten().any(|state| state.form.is_some());
-    let sets: Vec<&Set> = all.iter().filter(|set| set.needs_run() && !is_stopped(set) && !is_left_out(set)).collect();
-    let alters_redis = all.iter().any(Set::alters_redis);
-    if !sets.is_empty() {
-        let mut names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
-        names.dedup();
-        (asked.progress)(&format!("testing {} before and after the change", names.join(", ")));
+impl<'j> Judge<'j> {
+    pub(super) fn sets_to_run(&self) -> Vec<&'j Set> {
+        let is_stopped =
+            |set: &Set| set.losses.iter().any(|loss| loss.stops_redis && reason(self.configs, &loss.finding.id, Some(&set.name)).is_none());
+        // `--guarantee` names Rules of a system, which its events are not.
+        let is_left_out =
+            |set: &Set| !self.asked.what.guarantees.is_empty() && set.states.iter().flatten().any(|state| state.form.is_some());
+        self.all.iter().filter(|set| set.needs_run() && !is_stopped(set) && !is_left_out(set)).collect()
     }
-    let runs = Runs { versions, configs, asked, guarantees: &asked.what.guarantees, events: asked.events, is_repeat: false };
-    for (set, tried) in sets.iter().zip(runs.all(&sets).await?) {
+
+    /// What these results show by themselves.
+    pub(super) fn alone(&self, set: &Set, tried: &Tried) -> Changes {
+        let mut changes = Changes::default();
+        self.add(set, tried, &mut changes);
+        changes.accept(|id, path| reason(self.configs, id, path));
+        changes
+    }
+
+    /// Adds the results of some or all jobs of a set.
+    pub(super) fn add(&self, set: &Set, tried: &Tried, changes: &mut Changes) {
         add_remarks(set, &tried.results, changes);
-        add_untested_rules(set, &tried.results, asked, changes);
-        compare(set, configs, tried, alters_redis, changes);
-        if set.rules.is_some() {
-            continue;
+        compare(set, self.configs, tried.clone(), self.all.iter().any(Set::alters_redis), changes);
+        if set.rules.is_none() {
+            add_uses(set, self.configs, changes);
         }
-        add_uses(set, configs, changes);
-        if asked.events == [Choice::One(Event::Upgrade)] && changes.changes.iter().all(|change| change.system != set.name) {
+        for result in unguarded::results(set, &tried.results[1].scenarios) {
+            if self.configs[0].systems.exemption(&set.name, &result.guarantee).is_none() {
+                changes.add_unguarded(&set.name, result);
+            }
+        }
+    }
+
+    /// Adds what is untested although all jobs of the set have run.
+    pub(super) fn add_gaps(&self, set: &Set, tried: &Tried, changes: &mut Changes) {
+        add_untested_rules(set, &tried.results, self.asked, changes);
+        let is_only_upgrade = set.rules.is_none() && self.asked.events == [Choice::One(Event::Upgrade)];
+        if is_only_upgrade && changes.changes.iter().all(|change| change.system != set.name) {
             changes.undecided.push(format!("{} changed, and no upgrade could be tested on it; run gate without --event", set.name));
         }
     }
-    changes.add_removed_rules();
-    changes.add_exemptions(&configs[0].systems, &configs[1].systems);
-    changes.accept(|id, path| reason(configs, id, path));
-    repeat_races(&runs, &sets, changes).await?;
-    for set in all {
-        add_losses(set, configs, changes);
+
+    /// Applies the config file to the results of all sets.
+    pub(super) fn accept(&self, changes: &mut Changes) {
+        let [old, new] = self.configs;
+        changes.add_removed_rules();
+        changes.add_exemptions(&old.systems, &new.systems);
+        changes.accept(|id, path| reason(self.configs, id, path));
     }
-    let to_accept: Vec<&str> = changes.to_accept(false).into_iter().map(|(id, _)| id).collect();
-    let stale = configs[1].accept.iter().filter(|entry| configs[0].accept.contains(entry) && to_accept.contains(&entry.finding.as_str()));
-    let stale: Vec<String> =
-        stale.map(|entry| format!("{} was accepted for an earlier change; edit its reason to accept it again", entry.finding)).collect();
-    changes.remarks.extend(stale);
-    Ok(())
+
+    /// Adds what the files show and no run has reported.
+    pub(super) fn finish(&self, changes: &mut Changes) {
+        for set in self.all {
+            add_losses(set, self.configs, changes);
+        }
+
+        let [old, new] = self.configs;
+        let to_accept: Vec<&str> = changes.to_accept(false).into_iter().map(|(id, _)| id).collect();
+        let stale = new.accept.iter().filter(|entry| old.accept.contains(entry) && to_accept.contains(&entry.finding.as_str()));
+        let stale: Vec<String> = stale
+            .map(|entry| format!("{} was accepted for an earlier change; edit its reason to accept it again", entry.finding))
+            .collect();
+        changes.remarks.extend(stale);
+    }
 }
 
 /// Why the change accepts an id for these manifests. An entry that the base already has was written for an earlier change.
@@ -138,6 +163,9 @@ fn compare(set: &Set, configs: &[Config; 2], tried: Tried, alters_redis: bool, c
     [&mut before, &mut after, &mut upgrade].into_iter().for_each(|verdict| excuse_losses(verdict, &unpromised));
     changes.add_events(&set.name, &before, &after);
     if let Some(rules) = &set.rules {
+        for (verdict, state) in [&mut before, &mut after].into_iter().zip(&set.states) {
+            join_jobs(verdict, state.iter().flat_map(State::cases));
+        }
         rules.align(&mut before, &mut after, &mut replaced);
     }
     let new_must_hold = set.rules.is_some() && (set.states[0].is_some() || alters_redis);
@@ -152,6 +180,21 @@ fn compare(set: &Set, configs: &[Config; 2], tried: Tried, alters_redis: bool, c
             change.turn = Turn::Same;
         }
     }
+}
+
+/// Gives the results of several jobs the order of the features, and finds the guarantees of which only side checks ran in any job.
+fn join_jobs(verdict: &mut Verdict, all: impl Iterator<Item = Case>) {
+    let mut cases = Vec::new();
+    let mut results = Vec::new();
+    for case in all {
+        for mut result in verdict.scenarios.extract_if(.., |result| is_result_of(result, &case.guarantee, &case.scenario)) {
+            result.gap.take_if(|gap| *gap == Gap::OnlySideChecks);
+            results.push(result);
+            cases.push(case.clone());
+        }
+    }
+    mark_untried(&cases, &mut results);
+    verdict.scenarios.append(&mut results);
 }
 
 /// Each Redis that both versions have.
@@ -264,56 +307,6 @@ fn add_uses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
             changes.changed.push(line);
         }
     }
-}
-
-/// Runs both versions again while only results that may be races block the change.
-async fn repeat_races(runs: &Runs<'_>, sets: &[&Set], changes: &mut Changes) -> Result<(), Problem> {
-    for _ in 0..REPEATS {
-        let races: Vec<Vec<usize>> = sets.iter().map(|set| possible_races(set, changes)).collect();
-        if races.concat().len() < changes.turned(&[Turn::Worse]).count() {
-            break;
-        }
-        for (set, races) in sets.iter().zip(races).filter(|(_, races)| !races.is_empty()) {
-            (runs.asked.progress)(&format!("repeating what got worse in {}, because a race may have caused it", set.name));
-            let (events, guarantees) = selection(races.iter().map(|index| &changes.changes[*index]));
-            let repeat = Runs { events: &events, guarantees: &guarantees, is_repeat: true, ..*runs };
-            let mut again = Changes::default();
-            for tried in repeat.all(std::slice::from_ref(set)).await? {
-                compare(set, runs.configs, tried, sets.iter().any(|set| set.alters_redis()), &mut again);
-            }
-            changes.confirm(&races, &again);
-        }
-    }
-    Ok(())
-}
-
-/// The guarantees and the events of a team's system are two sets of one name.
-fn possible_races(set: &Set, changes: &Changes) -> Vec<usize> {
-    let mut races = changes.possible_races(&set.name, |subject| is_single(set, subject));
-    races.retain(|index| if changes.changes[*index].is_of_guarantee() { set.has_guarantees() } else { set.rules.is_none() });
-    races
-}
-
-/// The events or the guarantees that give these results again. Neither, and so everything, if both are needed.
-fn selection<'c>(results: impl Iterator<Item = &'c Change>) -> (Vec<Choice>, Vec<String>) {
-    let (mut events, mut guarantees) = (Vec::new(), Vec::new());
-    for result in results {
-        match Event::from_words(&result.what).filter(|_| !result.is_of_guarantee()) {
-            // An upgrade is compared with a rollout of the base.
-            Some(Event::Upgrade) => events.extend([Event::Upgrade, Event::Rollout].map(Choice::One)),
-            Some(event) => events.push(Choice::One(event)),
-            None => guarantees.push(result.subject.clone()),
-        }
-    }
-    if events.is_empty() || guarantees.is_empty() { (events, guarantees) } else { Default::default() }
-}
-
-/// Whether this Redis has one pod and no peers after the change. For a guarantee: whether each has.
-fn is_single(set: &Set, subject: &str) -> bool {
-    let Some(roles) = set.states[1].as_ref().map(|state| Roles::of(&state.needed)) else { return true };
-    let is_single = |redis| unmet_need(&roles, redis, Event::Failover).is_some();
-    let named = roles.redis.iter().find(|redis| redis.server.id.workload.to_string() == subject);
-    named.map_or_else(|| !roles.redis.is_empty() && roles.redis.iter().all(is_single), is_single)
 }
 
 #[cfg(test)]

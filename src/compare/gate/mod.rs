@@ -7,24 +7,30 @@ mod diff;
 mod digest;
 mod forms;
 mod gaps;
+mod inputs;
+mod jobs;
 mod judge;
 mod limits;
 mod loss;
 mod moved;
 mod past;
 mod provides;
+mod races;
 mod releases;
 mod repaired;
 mod request;
 mod rules;
+mod schedule;
 mod set;
 mod sets;
+mod sharing;
 mod side;
 mod state;
 mod stock;
 mod summary;
 mod systems;
 mod tried;
+mod unguarded;
 mod unread;
 mod untrusted;
 mod uses;
@@ -144,9 +150,10 @@ fn test(
     let configs = configs::read(asked, &versions, unused, changes)?;
     applications::choose(asked, &configs, changes)?;
     if asked.what.names.is_empty() && !asked.what.guarantees.is_empty() {
-        asked.what.names = systems::with_guarantees(&asked.what, &configs[0]);
+        asked.what.names = systems::with_guarantees(&asked.what, &configs[0], &versions[0])?;
     }
     let asked = &*asked;
+    systems::refuse_examples(asked, &configs, &versions[1])?;
     if !asked.trust_change {
         untrusted::confine(&mut versions, asked, &configs[0], asked.variables, changes)?;
     }
@@ -159,12 +166,15 @@ fn test(
     untrusted::hold_back_programs(&mut versions, changed, &mut sets, changes)?;
     let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
     unused.report(&versions, changed, &sets, changes);
-    let judging = Box::pin(judge::judge(&versions, &configs, &sets, asked, changes));
-    runtime.block_on(cancel.run_until_cancelled(judging)).ok_or_else(Problem::interrupted)??;
+
+    let runs = tried::Runs::new(&versions, &configs, asked);
+    let ended = runtime.block_on(Box::pin(schedule::test(&runs, &sets, cancel, changes)));
+    runs.cache.save();
+
     for set in &sets {
         values::point_at_edits(set, &versions, changed, changes);
     }
     changes.remarks.sort();
     changes.remarks.dedup();
-    Ok(())
+    ended
 }

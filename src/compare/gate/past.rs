@@ -2,17 +2,19 @@
 
 use super::digest::digest;
 use crate::{
-    scenario::protocol::Results,
+    scenario::protocol::{RemarkKind, Results},
     targets::{
-        image::{cache, is_without_registries},
+        image::{PROGRAMS, cache, is_without_registries},
         image_store::Store,
     },
     verdicts::{Outcome, ScenarioResult, survival::Fate},
 };
 use std::{
+    cell::RefCell,
     env, fs,
     hash::Hash,
     io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -22,17 +24,56 @@ const ENGINE: u32 = 3;
 /// So many are kept.
 const MOST: usize = 500;
 
-/// Names a verdict by everything that decides it.
-pub(super) fn key(run: impl Hash) -> String {
-    let programs: Vec<_> =
-        [env::current_exe().ok(), which::which("redis-server").ok()].into_iter().flatten().map(|path| identity(&path)).collect();
-    digest((ENGINE, crate::base::build::VERSION, programs, images(), run))
+/// The new verdicts of a comparison, by their keys.
+#[derive(Default)]
+pub(super) struct VerdictCache(RefCell<Vec<(String, Results)>>);
+
+impl VerdictCache {
+    /// The verdict of an earlier comparison.
+    pub(super) fn read(key: &str) -> Option<Results> {
+        serde_json::from_slice(&fs::read(file(key).ok()?).ok()?).ok()
+    }
+
+    /// Takes a verdict, unless the next run may say more.
+    pub(super) fn add(&self, key: String, verdict: &Results) {
+        let has_failed_pull = verdict.remarks.iter().any(|remark| matches!(remark.kind, RemarkKind::FailedPull { .. }));
+        let may_get_image = has_failed_pull && !is_without_registries();
+        if !verdict.scenarios.is_empty() && verdict.scenarios.iter().all(is_final) && !may_get_image {
+            self.0.borrow_mut().push((key, verdict.clone()));
+        }
+    }
+
+    /// Call it after the last run: each pull changes the images of the machine, and with them the names of the files.
+    pub(super) fn save(&self) {
+        for (key, verdict) in self.0.take() {
+            // Without it the next comparison takes longer, and that is all.
+            if let Err(error) = write(&key, &verdict).and_then(|()| shrink()) {
+                tracing::debug!(%error, "a verdict is not kept");
+            }
+        }
+    }
 }
 
-/// What changes when another version of the program is installed.
-fn identity(path: &Path) -> Option<(u64, SystemTime)> {
+fn is_final(scenario: &ScenarioResult) -> bool {
+    let is_tried = scenario.survival.as_ref().is_none_or(|survival| survival.fate != Fate::NotTried);
+    match scenario.outcome {
+        Outcome::Broken { .. } => false,
+        Outcome::Skipped { .. } => is_tried && scenario.cause.as_ref().is_some_and(|cause| cause.absent),
+        _ => is_tried,
+    }
+}
+
+/// The programs and images that decide a verdict.
+fn machine() -> impl Hash {
+    let programs = [env::current_exe().ok(), which::which("redis-server").ok()].map(|path| identity(&path?));
+    let tools = PROGRAMS.map(|name| which::which(name).is_ok());
+    (ENGINE, crate::base::build::VERSION, programs, tools, images())
+}
+
+/// What changes when another version of the program is installed. The archive of a CI cache keeps only whole seconds.
+fn identity(path: &Path) -> Option<(u64, i64)> {
     let about = fs::metadata(path).ok()?;
-    Some((about.len(), about.modified().ok()?))
+    Some((about.len(), about.mtime()))
 }
 
 /// What each image of the cache is now; those of this machine run if no registry may be asked.
@@ -51,26 +92,7 @@ fn folder() -> io::Result<PathBuf> {
 }
 
 fn file(key: &str) -> io::Result<PathBuf> {
-    Ok(folder()?.join(format!("{key}.json")))
-}
-
-/// The verdict of that name, if it is known.
-pub(super) fn read(key: &str) -> Option<Results> {
-    serde_json::from_slice(&fs::read(file(key).ok()?).ok()?).ok()
-}
-
-/// Keeps a verdict that says something of everything that was tried.
-pub(super) fn keep(key: &str, verdict: &Results) {
-    let is_known = |outcome: &Outcome| !matches!(outcome, Outcome::Broken { .. } | Outcome::Skipped { .. });
-    let tried = |scenario: &ScenarioResult| scenario.survival.as_ref().is_none_or(|survival| survival.fate != Fate::NotTried);
-    let whole = verdict.scenarios.iter().all(|scenario| is_known(&scenario.outcome) && tried(scenario));
-    if !whole || verdict.interrupted || verdict.scenarios.is_empty() {
-        return;
-    }
-    // Without it the next comparison takes longer, and that is all.
-    if let Err(error) = write(key, verdict).and_then(|()| shrink()) {
-        tracing::debug!(%error, "a verdict is not kept");
-    }
+    Ok(folder()?.join(format!("{}.json", digest((machine(), key)))))
 }
 
 fn write(key: &str, verdict: &Results) -> io::Result<()> {

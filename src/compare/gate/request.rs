@@ -2,11 +2,11 @@
 
 use crate::{
     base::root::Root,
-    config_file::{Config, FILE},
+    config_file::{Config, FILE, Source},
     plan::built_in::BuiltIns,
     scenario::{
         problem::Problem,
-        selection::{Choice, Selection},
+        selection::{Choice, Selection, home::is_checkout},
     },
     verdicts::Exit,
 };
@@ -21,6 +21,10 @@ pub(crate) struct Request<'a> {
     pub(crate) here: &'a Path,
     pub(crate) base: &'a str,
     pub(crate) staged: bool,
+    /// Ends at the first regression that is not accepted.
+    pub(crate) fail_fast: bool,
+    /// As `--jobs`, or its default.
+    pub(crate) jobs: usize,
     pub(crate) trust_change: bool,
     pub(crate) variables: &'a [String],
     /// Shows progress.
@@ -44,6 +48,22 @@ impl Request<'_> {
     pub(super) fn config(&self, root: &Root) -> Result<Config, Problem> {
         let config = Config::find(self.config.as_deref(), root).map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
         (self.check_config)(&config)?;
-        config.with_built_ins(self.built_ins).map_err(Problem::usage)
+        let mut config = config.with_built_ins(self.built_ins).map_err(Problem::usage)?;
+        self.declare_built_ins(&mut config, root);
+        Ok(config)
+    }
+
+    /// Adds each built-in system of the command line whose manifests are in the repository, as if the config file had it.
+    fn declare_built_ins(&self, config: &mut Config, root: &Root) {
+        for system in self.what.names_given().iter().filter_map(|name| self.built_ins.find(name)) {
+            let manifests = if !self.what.manifests.is_empty() {
+                self.what.manifests.clone()
+            } else if is_checkout(root) {
+                vec![system.manifests().into()]
+            } else {
+                continue;
+            };
+            config.systems.sources.entry(system.name.into()).or_insert(Source { manifests, ..Source::default() });
+        }
     }
 }

@@ -1,8 +1,7 @@
-//! Follows each scenario of a team's system from the base to the change, by its expanded steps.
+//! Follows each scenario of a system from the base to the change, by its expanded steps.
 
 use crate::{
     base::redact::Redactor,
-    manifest::normal,
     plan::spec::{Document, Scenario},
     verdicts::{
         ScenarioResult, Verdict,
@@ -37,9 +36,14 @@ impl Entry {
     }
 
     fn gave(&self, result: &ScenarioResult) -> bool {
-        let place = &self.scenario.place;
-        self.id == result.guarantee && place.line == result.place.line && normal(&place.file) == normal(&result.place.file)
+        is_result_of(result, &self.id, &self.scenario)
     }
+}
+
+/// The folder does not count: each run has its own copy of the built-in features.
+pub(super) fn is_result_of(result: &ScenarioResult, guarantee: &str, scenario: &Scenario) -> bool {
+    let place = &scenario.place;
+    guarantee == result.guarantee && place.line == result.place.line && place.file.file_name() == result.place.file.file_name()
 }
 
 /// The Rules of a system in both versions.
@@ -105,10 +109,6 @@ impl Rules {
 
     pub(super) fn is_of_replaced(&self, result: &ScenarioResult) -> bool {
         self.old.iter().any(|old| old.gave(result) && self.successor(old).is_none())
-    }
-
-    pub(super) fn is_of_draft(&self, side: usize, result: &ScenarioResult) -> bool {
-        self.drafts[side].iter().any(|draft| draft.gave(result))
     }
 
     /// After the change.

@@ -6,7 +6,7 @@ use super::{
     rules::Rules,
     state::{State, claims},
 };
-use crate::manifest::ObjectKey;
+use crate::{manifest::ObjectKey, scenario::case::Case};
 use std::{collections::BTreeSet, path::PathBuf};
 
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ pub(super) struct Set {
     pub(super) applies_others: bool,
     /// What the change takes away, even if the objects are equal.
     pub(super) losses: Vec<Loss>,
-    /// Only the guarantees of a team's system have them. Its events are other sets.
+    /// Only the guarantees of a system have them. Its events are other sets.
     pub(super) rules: Option<Rules>,
 }
 
@@ -66,6 +66,11 @@ impl Set {
 
     pub(super) fn has_guarantees(&self) -> bool {
         self.states.iter().flatten().any(|state| state.has_guarantees)
+    }
+
+    /// The scenarios of its guarantees in both versions.
+    pub(super) fn cases(&self) -> Vec<Case> {
+        self.states.iter().flatten().flat_map(State::cases).collect()
     }
 
     pub(super) fn differs(&self) -> bool {

@@ -9,6 +9,7 @@ use super::{
     provides, releases, repaired,
     request::Request,
     set::Set,
+    sharing,
     side::Side,
     state::State,
     summary, systems, unread,
@@ -44,7 +45,7 @@ pub(super) async fn sets(
     changes.undecided.extend(left_out.map(ToString::to_string));
     let [before, after] = versions;
     let mut sides = [Side::of(before, asked)?, Side::of(after, asked)?];
-    let is_of_base = |name: &String| sides[0].version.folder.join(name).exists() || sides[0].config.systems.own.contains_key(name);
+    let is_of_base = |name: &String| sides[0].version.folder.join(name).exists() || sides[0].config.systems.sources.contains_key(name);
     for name in asked.what.names_given().iter().filter(|name| !is_of_base(name)) {
         // Neither a path nor a system: the error is that of `verify`.
         sides[1].version.what(asked).only(name).names(&sides[1].config)?;
@@ -63,8 +64,6 @@ pub(super) async fn sets(
     for name in sides.iter().flat_map(|side| side.rendered.keys().cloned()).collect::<BTreeSet<_>>() {
         if !systems.iter().flatten().flatten().any(|system| *system == name) {
             sets.push(set(&mut sides, &name).await?);
-        } else if is_built_in(&sides[0], &name) {
-            changes.undecided.push(format!("the config file replaces the built-in guarantees of {name}; rename its system"));
         }
     }
     let mut read = unread::read_files(&mut sides, &sets);
@@ -101,14 +100,10 @@ pub(super) async fn sets(
     }
     changes.undecided.sort();
     changes.undecided.dedup();
-    let sets = without_copies(sets);
+    sets.retain(|set| set.states.iter().any(Option::is_some));
+    let sets = sharing::without_copies(sets, changes);
     changes.changed.extend(summary::of(&sides, &sets));
     Ok(sets)
-}
-
-/// Whether this version tests a built-in system under the name.
-fn is_built_in(side: &Side<'_>, name: &str) -> bool {
-    side.config.built_ins.find(name).is_some() && side.rendered.contains_key(name) && !side.config.systems.own.contains_key(name)
 }
 
 /// What both versions have under a name.
@@ -155,19 +150,6 @@ fn is_out_of_sight(side: &Side<'_>, name: &str) -> bool {
     Path::new(name).under(side.version.root()).exists()
         && !side.rendered.contains_key(name)
         && !side.survey.candidates.values().any(overlaps)
-}
-
-/// An overlay that adds nothing for Redis is tested as the kustomization below it.
-fn without_copies(mut sets: Vec<Set>) -> Vec<Set> {
-    sets.retain(|set| set.states.iter().any(Option::is_some));
-    let is_copy_of = |set: &Set, other: &Set| {
-        let is_below = (1..set.sources.len()).contains(&other.sources.len()) && other.sources.is_subset(&set.sources);
-        is_below && other.contents() == set.contents() && set.losses.iter().all(|loss| other.losses.contains(loss))
-    };
-    let is_copy = |set: &Set| set.rules.is_none() && set.differs() && sets.iter().any(|other| is_copy_of(set, other));
-    let mut copies = sets.iter().map(is_copy).collect::<Vec<_>>().into_iter();
-    sets.retain(|_| copies.next() == Some(false));
-    sets
 }
 
 /// What the change alters for its Redis and a run of the set does not use.

@@ -58,10 +58,13 @@ impl<'a> Side<'a> {
         let has_candidate =
             |name: &Path| survey.candidates.values().flat_map(|found| &found.paths).any(|path| normal(path).starts_with(normal(name)));
         let is_named = |name: &&String| {
-            is_system(name) || !has_candidate(name.as_ref()) && (Path::new(name).under(listing.root()).exists() || what.is_chart(name))
+            if is_system(name) {
+                return config.systems.sources.contains_key(*name);
+            }
+            !has_candidate(name.as_ref()) && (Path::new(name).under(listing.root()).exists() || what.is_chart(name))
         };
         let named: Vec<String> =
-            given.iter().filter(is_named).chain(config.systems.own.keys().filter(|_| given.is_empty())).cloned().collect();
+            given.iter().filter(is_named).chain(config.systems.sources.keys().filter(|_| given.is_empty())).cloned().collect();
         let roots: Vec<_> = survey.candidates.iter().map(|(name, candidate)| (name.clone(), candidate.roots(&listing))).collect();
         let graph = InputGraph::within(&version.top, listing.clone());
         let mut side = Self {
@@ -91,6 +94,7 @@ impl<'a> Side<'a> {
         }
         let mut roots = Vec::new();
         for one in self.version.what(self.asked).with_variants(name, &self.config) {
+            let one = one.applied_by(name, &self.config);
             let paths = if one.manifests.is_empty() { vec![PathBuf::from(name)] } else { one.manifests.clone() };
             roots.extend(Candidate::of_paths(&paths, &self.listing).roots(&self.listing).into_iter().chain(one.shared_files().cloned()));
         }
@@ -183,7 +187,8 @@ impl<'a> Side<'a> {
         name: &str,
         loaded: Option<Result<(ManifestSet, Releases), ManifestError>>,
     ) -> Result<Rendered, Problem> {
-        if let Some(path) = self.config.systems.files(name).into_iter().find(|path| !what.trust.admits_path(path)) {
+        let is_refused = |path: &&PathBuf| !self.asked.what.manifests.contains(path) && !what.trust.admits_path(path);
+        if let Some(path) = self.config.systems.files(name).into_iter().find(is_refused) {
             return Err(anyhow::anyhow!(what.trust.refuse_path(path)).into());
         }
         let subject = what.subject_of(name, &self.config, &self.version.program)?;
@@ -208,10 +213,10 @@ impl<'a> Side<'a> {
     }
 }
 
-/// The variants of the config file, and the overlays that a team's steps name. The scenarios that use one report why it has no objects.
+/// The variants of the config file, and the overlays that the steps name. The scenarios that use one report why it has no objects.
 pub(super) async fn variants_of(subject: &Subject) -> BTreeMap<String, Option<Arc<ManifestSet>>> {
     let mut all = BTreeMap::new();
-    if !subject.config.systems.own.contains_key(&subject.system.name) {
+    if !subject.config.systems.sources.contains_key(&subject.system.name) {
         return all;
     }
     let guarantees = subject.system.documents.iter().flat_map(|document| &document.guarantees);

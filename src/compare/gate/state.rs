@@ -2,6 +2,7 @@
 
 use super::{
     digest::digest,
+    inputs::{self, Files},
     side::{Rendered, Side, variants_of},
     version::Version,
 };
@@ -10,13 +11,15 @@ use crate::{
         ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
         applications::Applications,
         compose,
-        inputs::files_below,
         inventory::{Candidate, Kind},
         pointer,
     },
     plan::spec::{Document, Guarantee, Scenario, System},
-    scenario::selection::Selection,
-    survival::run::peers,
+    scenario::{case::Case, selection::Selection},
+    survival::{
+        Event,
+        run::{peers, unmet_need},
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -50,8 +53,12 @@ pub(super) struct State {
     pub(super) form: Option<Selection>,
     /// `verify` takes it as a system, and not as a path.
     pub(super) has_guarantees: bool,
-    /// `verify` would mix it up with another set on the same command line.
-    pub(super) runs_alone: bool,
+    /// The files that its scenarios can read.
+    pub(super) files: Files,
+    /// The objects of the variants that they use.
+    pub(super) variants: BTreeMap<String, Arc<ManifestSet>>,
+    /// `verify` needs its paths and [`Self::arguments`]; its name is not enough.
+    pub(super) needs_arguments: bool,
     /// The hashes of what Redis needs, as an installation and as an upgrade applies it.
     pub(super) hashes: String,
     /// The workloads that run Redis.
@@ -100,17 +107,6 @@ fn digest_of_feature(Document { name, path, guarantees }: &Document, version: &V
     digest((name, version.portable(path), guarantees.iter().map(of_guarantee).collect::<Vec<_>>()))
 }
 
-/// A team's steps may use any object, the files and folders that they name, and the workloads that may start.
-fn read_by_own_steps(Rendered { subject, set }: &Rendered, version: &Version) -> String {
-    let name = &subject.system.name;
-    let folders = subject.config.named_folders(name).into_iter().filter(|folder| version.in_repository(folder).is_some());
-    let in_folders = folders.flat_map(|folder| files_below(&folder, version.root()));
-    let files = subject.config.named_files(name).into_iter().chain(in_folders);
-    let files = files.filter(|file| file.is_file() && subject.options.trust.admits_path(file));
-    let files: BTreeMap<_, _> = files.map(|file| (version.portable(&file).to_owned(), std::fs::read(&file).ok())).collect();
-    digest((set.hashes(), files, subject.config.read_by_steps(name)))
-}
-
 impl State {
     /// `None` without a Redis that can run on the target.
     pub(super) async fn of(side: &Side<'_>, rendered: &Rendered, candidate: Option<&Candidate>) -> Option<Self> {
@@ -118,11 +114,10 @@ impl State {
         let (System { name, .. }, images, runs_operators) = (&subject.system, side.settings(), !side.asked.what.is_local);
         let roles = Roles::of(whole);
         let resources: Vec<_> = subject.untested().iter().filter(|_| runs_operators).filter_map(|one| one.resource(whole)).collect();
-        let is_own_system = subject.config.systems.own.contains_key(name);
+        let is_system = subject.config.systems.sources.contains_key(name);
         // With a candidate, only the events run on the manifests of a system.
-        let is_own = is_own_system && candidate.is_none();
-        let is_built_in = !is_own_system && candidate.is_none() && subject.config.built_ins.find(name).is_some();
-        let variants = if is_own { variants_of(subject).await } else { BTreeMap::new() };
+        let has_guarantees = is_system && candidate.is_none();
+        let variants = if has_guarantees { variants_of(subject).await } else { BTreeMap::new() };
         // One that cannot be read may have a Redis.
         let is_in_variant = variants.values().any(|set| set.as_ref().is_none_or(|set| !Roles::of(set).redis.is_empty()));
         if roles.redis.is_empty() && resources.is_empty() && !is_in_variant {
@@ -145,17 +140,19 @@ impl State {
         // A policy may select a client by its version.
         let faults = applications.connections.iter().filter(|connection| connection.fault.is_some()).count();
         let features: Vec<String> = subject.system.documents.iter().map(|document| digest_of_feature(document, side.version)).collect();
-        let own = is_own.then(|| read_by_own_steps(rendered, side.version));
-        let variants: Vec<_> = variants.iter().map(|(name, set)| (name, set.as_ref().map(|set| set.hashes()))).collect();
-        // A team's features are compared scenario by scenario.
-        let surroundings = digest((is_built_in.then_some(&features), images, clients, faults, own, variants));
+        let files = if has_guarantees { inputs::files(subject, side.version) } else { Files::new() };
+        // Steps may read any object. Their features are compared scenario by scenario.
+        let read_by_steps = has_guarantees.then(|| (whole.hashes(), &files, subject.config.read_by_steps(name)));
+        let of_variants: Vec<_> = variants.iter().map(|(name, set)| (name, set.as_ref().map(|set| set.hashes()))).collect();
+        let surroundings = digest((images, clients, faults, read_by_steps, of_variants));
         let content = digest((&hashes, &surroundings));
-        let lines = needed.set.objects.iter().flat_map(|object| object.places.values());
+        let read = if has_guarantees { whole.as_ref() } else { &needed.set };
+        let lines = read.objects.iter().flat_map(|object| object.places.values());
         let lines = lines.chain(applications.connections.iter().map(|one| &one.place));
         let lines = lines.chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
         let places = digest(CacheKey {
             content: &content,
-            features: if is_own_system && !is_own { &[] } else { &features },
+            features: if is_system && !has_guarantees { &[] } else { &features },
             fields: needed.set.objects.iter().map(|object| object.places.keys().collect()).collect(),
             connections: applications.connections.iter().map(|one| (&one.clients[..], &*one.setting)).collect(),
             values: subject.releases().map(Releases::values),
@@ -174,13 +171,15 @@ impl State {
             rendered: rendered.clone(),
             applications: Arc::clone(&applications),
             name: candidate.and(paths.last()).unwrap_or(name).clone(),
-            runs_alone: !with.is_empty() || candidate.is_some_and(|candidate| candidate.kind == Kind::Compose),
+            needs_arguments: !with.is_empty() || candidate.is_some_and(|candidate| candidate.kind == Kind::Compose),
             paths,
             with,
             switches: Vec::new(),
             values: None,
             form: None,
-            has_guarantees: is_own || is_built_in,
+            has_guarantees,
+            files,
+            variants: variants.into_iter().filter_map(|(name, set)| Some((name, set?))).collect(),
             surroundings,
             hashes,
             content,
@@ -193,9 +192,24 @@ impl State {
         })
     }
 
+    /// The scenarios of its guarantees, without drafts.
+    pub(super) fn cases(&self) -> Vec<Case> {
+        Case::of(std::slice::from_ref(&self.rendered.subject), 1, |_, scenario| self.has_guarantees && !scenario.steps.is_empty())
+    }
+
+    /// Whether this Redis has one pod and no peers. For any other name: whether each has.
+    pub(super) fn is_single(&self, name: Option<&str>) -> bool {
+        let roles = Roles::of(&self.needed);
+        let is_single = |redis| unmet_need(&roles, redis, Event::Failover).is_some();
+        match roles.redis.iter().find(|redis| Some(redis.server.id.workload.to_string().as_str()) == name) {
+            Some(named) => is_single(named),
+            None => !roles.redis.is_empty() && roles.redis.iter().all(is_single),
+        }
+    }
+
     /// The same as a form of a system, which `verify` reads by these flags.
     pub(super) fn into_form(self, name: &str, flags: Selection) -> Self {
-        Self { name: name.to_owned(), form: Some(flags), runs_alone: true, ..self }
+        Self { name: name.to_owned(), form: Some(flags), needs_arguments: true, ..self }
     }
 
     /// The arguments of `verify` that add its files and values.
@@ -234,13 +248,18 @@ fn without_versions(set: &ManifestSet, applications: &Applications) -> ManifestS
             }
         }
         for container in client.into_iter().flat_map(|workload| workload.containers()) {
-            let image = container.json["image"].as_str().and_then(|image| image.split('@').next()).unwrap_or_default();
-            let name = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name);
+            let name = without_tag(container.json["image"].as_str().unwrap_or_default());
             pointer::set(&mut json, &format!("{}/image", container.pointer), name.into());
         }
         Object::made(json, object.place.clone())
     };
     ManifestSet { objects: set.objects.iter().map(strip).collect(), remarks: Vec::new() }
+}
+
+/// An image without its tag and its digest.
+pub(super) fn without_tag(image: &str) -> &str {
+    let image = image.split('@').next().unwrap_or(image);
+    image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name)
 }
 
 fn running(whole: &ManifestSet, needed: &ManifestSet, mut keys: BTreeSet<ObjectKey>) -> ManifestSet {

@@ -1,6 +1,6 @@
 //! The guarantees of the systems of the config file, as sets. [`super::forms`] has their events.
 
-use super::{diff::Diff, gaps::Gap, rules::Rules, set::Set, side::Side, state::State};
+use super::{diff::Diff, gaps::Gap, inputs, request::Request, rules::Rules, set::Set, side::Side, state::State, version::Version};
 use crate::{
     base::redact::Redactor,
     config_file::Config,
@@ -16,12 +16,14 @@ pub(super) type Names = [Option<String>; 2];
 /// The selected systems. One that the change renames is followed by its features or its manifests, and selected in both versions.
 pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
     let [old, new] = sides.each_ref().map(|side| &side.config.systems);
-    let mut gone: Vec<&String> = old.own.keys().filter(|name| !new.own.contains_key(*name)).collect();
-    let (kept, added): (Vec<&String>, Vec<&String>) = new.own.keys().partition(|name| old.own.contains_key(*name));
+    let mut gone: Vec<&String> = old.sources.keys().filter(|name| !new.sources.contains_key(*name)).collect();
+    let (kept, added): (Vec<&String>, Vec<&String>) = new.sources.keys().partition(|name| old.sources.contains_key(*name));
     let mut all: Vec<Names> = kept.into_iter().map(|name| [Some(name.clone()), Some(name.clone())]).collect();
     let is_only_pair = gone.len() == 1 && added.len() == 1;
     for name in added {
-        let signs = |was: &String| [old.sources[was] == new.sources[name], old.own[was].features == new.own[name].features, is_only_pair];
+        let has_its_features =
+            |was: &String| old.own.get(was).zip(new.own.get(name)).is_some_and(|(old, new)| old.features == new.features);
+        let signs = |was: &String| [old.sources[was] == new.sources[name], has_its_features(was), is_only_pair];
         let was = gone.iter().copied().filter(|was| signs(was).contains(&true)).max_by_key(|was| signs(was));
         gone.retain(|other| Some(*other) != was);
         all.push([was.cloned(), Some(name.clone())]);
@@ -36,15 +38,39 @@ pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
 }
 
 /// The systems that `--guarantee` means without a name. Rendering reports features that cannot be read.
-pub(super) fn with_guarantees(what: &Selection, config: &Config) -> Vec<String> {
+pub(super) fn with_guarantees(what: &Selection, config: &Config, version: &Version) -> Result<Vec<String>, Problem> {
     let mut names = Vec::new();
-    for (name, system) in &config.systems.own {
-        let (documents, _) = Document::read_all_with_remarks(&system.features, &config.root_of_paths).unwrap_or_default();
+    for name in config.systems.sources.keys() {
+        let (documents, _) = Document::read_all_with_remarks(&version.features_of(name, config)?, version.root()).unwrap_or_default();
         if documents.iter().flat_map(|document| &document.guarantees).any(|guarantee| what.takes(&guarantee.id)) {
             names.push(name.clone());
         }
     }
-    names
+    Ok(names)
+}
+
+/// Refuses a built-in system without manifests in the repository. Its examples are the same in both versions, so nothing could fail.
+pub(super) fn refuse_examples(asked: &Request<'_>, configs: &[Config; 2], version: &Version) -> Result<(), Problem> {
+    let given = asked.what.names_given();
+    for system in asked.built_ins.systems() {
+        let name = system.name;
+        let is_named = given.iter().any(|given| given == name);
+        let has_its_id = asked.what.guarantees.iter().any(|id| id.trim_start_matches('@').to_uppercase().starts_with(system.id_prefix));
+        let is_meant = is_named || given.is_empty() && has_its_id;
+        if !is_meant || configs.iter().any(|config| config.systems.sources.contains_key(name)) {
+            continue;
+        }
+
+        let folder =
+            [system.manifests(), name.to_owned(), "k8s".to_owned()].into_iter().find(|folder| version.folder.join(folder).is_dir());
+        let folder = folder.unwrap_or_else(|| "DIR".to_owned());
+        return Err(Problem::usage(format!(
+            "gate would compare the built-in examples of {name} with themselves. \
+             Add `systems: {{{name}: {{manifests: {folder}}}}}` to {} and commit it, or run `gate {name} --manifests {folder}`",
+            asked.config_file().display()
+        )));
+    }
+    Ok(())
 }
 
 /// The name that the report uses.
@@ -80,6 +106,7 @@ pub(super) async fn guarantees(sides: &mut [Side<'_>; 2], names: &Names, diff: &
         changes.leave_out(format!("the guarantees of {} could not run before the change, so their results are new", set.name));
     }
     note_other_manifests(sides, names, changes);
+    changes.changed.extend(inputs::describe_edits(&set, sides));
     set.rules = Some(rules(sides, names, &set, changes));
     Ok(set)
 }
@@ -126,7 +153,7 @@ fn features(side: &Side<'_>, name: &str) -> Option<Vec<Document>> {
     if let Some(Ok(rendered)) = side.rendered.get(name) {
         return Some(rendered.subject.system.documents.clone());
     }
-    let path = Some(&side.config.systems.own[name].features).filter(|path| side.version.trust.is_inside(path))?;
+    let path = Some(&side.config.systems.own.get(name)?.features).filter(|path| side.version.trust.is_inside(path))?;
     Some(Document::read_all_with_remarks(path, side.version.root()).ok()?.0)
 }
 

@@ -1,44 +1,65 @@
-//! Runs `verify` in a version of the files, unless the same was run before.
+//! Runs `verify` for one job in both versions of the files, unless the same was run before.
 
-use super::{past, request::Request, set::Set, state::State, uses::Uses, version::Version};
+use super::{
+    digest::digest,
+    jobs::{Job, JobKind},
+    past::VerdictCache,
+    request::Request,
+    set::Set,
+    state::State,
+    uses::Uses,
+    version::Version,
+};
 use crate::{
     config_file::Config,
-    manifest::{normal, relative},
+    manifest::normal,
     scenario::{
         problem::Problem,
-        protocol::{self, Call, Comparison, RemarkKind, Results},
+        protocol::{self, Call, Comparison, Results},
         selection::{Choice, Selection},
     },
-    targets::image::is_without_registries,
-    verdicts::{ScenarioResult, is_generic, survival::Event},
+    verdicts::{Exit, ScenarioResult, is_generic, survival::Event},
 };
 use anyhow::Context as _;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
-use std::{collections::BTreeSet, fs, hash::Hash};
+use std::{fs, hash::Hash};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
-/// Upgrades that run on this machine at the same time, each in a process of its own.
-const AT_ONCE: usize = 4;
+/// A slot stands for so many of the pods of `--jobs`.
+const PODS_PER_SLOT: usize = 3;
 
-/// What is run in both versions.
+/// What all runs of a comparison share.
 pub(super) struct Runs<'r> {
     pub(super) versions: &'r [Version; 2],
     pub(super) configs: &'r [Config; 2],
     pub(super) asked: &'r Request<'r>,
-    pub(super) events: &'r [Choice],
-    pub(super) guarantees: &'r [String],
+    pub(super) cache: VerdictCache,
+    /// Limits the runs at once. They start in the order in which they ask.
+    slots: Semaphore,
+    slot_count: usize,
+}
+
+/// One job on its way.
+pub(super) struct JobRun<'r> {
+    pub(super) runs: &'r Runs<'r>,
+    pub(super) set: &'r Set,
+    pub(super) job: &'r Job,
+    /// Interrupts it. A run that fails cancels this too.
+    pub(super) stop: &'r CancellationToken,
     /// No cached verdict is used.
     pub(super) is_repeat: bool,
 }
 
 /// What is asked of a run beside the manifests.
-#[derive(Hash, PartialEq)]
+#[derive(Hash)]
 struct Options {
     flags: Vec<String>,
     comparison: Comparison,
 }
 
 /// The results of a set; empty ones where nothing was to be tried.
+#[derive(Clone, Default)]
 pub(super) struct Tried {
     /// Before the change, after it, and of the upgrade.
     pub(super) results: [Results; 3],
@@ -46,47 +67,90 @@ pub(super) struct Tried {
     pub(super) replaced: Results,
 }
 
-impl Runs<'_> {
-    /// The results of each set.
-    ///
-    /// # Errors
-    /// A run gave no report.
-    pub(super) async fn all(&self, sets: &[&Set]) -> Result<Vec<Tried>, Problem> {
-        let (at_once, [old, new]) = (if self.asked.what.is_local { AT_ONCE } else { 1 }, self.versions);
-        let upgrades = stream::iter(sets).map(|set| upgrade(new, set, self)).buffered(at_once).try_collect::<Vec<_>>();
-        let (before, after) = (verdicts(old, sets, self), verdicts(new, sets, self));
-        // A cluster or a namespace is for one run at a time.
-        let (before, after, upgrades) =
-            if at_once > 1 { futures::try_join!(before, after, upgrades)? } else { (before.await?, after.await?, upgrades.await?) };
-        let mut all = Vec::new();
-        for (((before, after), upgrade), set) in before.into_iter().zip(after).zip(upgrades).zip(sets) {
-            let replaced = self.replaced(set, &before).await?;
-            all.push(Tried { results: without_unchanged([before, after, upgrade], set), replaced });
+impl Tried {
+    /// Adds the results of another job of the same set.
+    pub(super) fn extend(&mut self, other: &Self) {
+        for (own, more) in self.results.iter_mut().zip(&other.results).chain([(&mut self.replaced, &other.replaced)]) {
+            own.scenarios.extend_from_slice(&more.scenarios);
+            for remark in &more.remarks {
+                if !own.remarks.contains(remark) {
+                    own.remarks.push(remark.clone());
+                }
+            }
         }
-        Ok(all)
+    }
+}
+
+impl<'r> Runs<'r> {
+    pub(super) fn new(versions: &'r [Version; 2], configs: &'r [Config; 2], asked: &'r Request<'r>) -> Self {
+        // A cluster or a namespace is for one run at a time.
+        let slot_count = if asked.what.is_local { (asked.jobs / PODS_PER_SLOT).max(1) } else { 1 };
+        Self { versions, configs, asked, cache: VerdictCache::default(), slots: Semaphore::new(slot_count), slot_count }
+    }
+}
+
+impl JobRun<'_> {
+    /// # Errors
+    /// A run was interrupted, or gave no report.
+    pub(super) async fn run(self) -> Result<Tried, Problem> {
+        let [base, change] = self.runs.versions;
+        let results = match futures::join!(self.verdict(base), self.verdict(change), self.upgrade()) {
+            (Err(problem), ..) | (_, Err(problem), _) | (.., Err(problem)) if problem.exit != Exit::Interrupted => return Err(problem),
+            (before, after, upgrade) => [before?, after?, upgrade?],
+        };
+        let replaced = self.replaced(&results[0]).await?;
+        Ok(Tried { results: without_unchanged(results, self.set), replaced })
+    }
+
+    async fn verdict(&self, version: &Version) -> Result<Results, Problem> {
+        let Some(state) = &self.set.states[version.side] else { return Ok(Results::default()) };
+        if self.is_only_upgrade() {
+            return Ok(Results::default());
+        }
+        let options = self.options_with_events(version);
+        let key = self.key(version.side, (&state.name, &state.places), &options);
+        if let Some(known) = self.cached(&key) {
+            return Ok(known);
+        }
+
+        let (names, arguments) = if state.form.is_some() {
+            (state.paths.iter().map(|path| version.as_path(path)).collect(), Vec::new())
+        } else if state.needs_arguments {
+            (state.paths.clone(), state.arguments())
+        } else {
+            (vec![state.name.clone()], Vec::new())
+        };
+        let mut results = self.verify(version, &names, &options, &arguments, self.slots(state)).await?;
+
+        results.scenarios.retain(|scenario| is_of(state, scenario));
+        for scenario in &mut results.scenarios {
+            scenario.system.clone_from(&state.name);
+        }
+        self.runs.cache.add(key, &results);
+        Ok(results)
     }
 
     /// Runs the features of the base in the folder of the change, and with its confinement.
-    async fn replaced(&self, set: &Set, before: &Results) -> Result<Results, Problem> {
-        let (Some(rules), [Some(old), Some(new)]) = (&set.rules, &set.states) else { return Ok(Results::default()) };
-        let mut scenarios = rules.replaced_scenarios();
-        if let Some(selected) = self.scenarios(set) {
-            scenarios.retain(|scenario| selected.contains(scenario));
-        }
+    async fn replaced(&self, before: &Results) -> Result<Results, Problem> {
+        let set = self.set;
+        let (Some(rules), Some(selected), [Some(old), Some(new)]) = (&set.rules, &self.job.scenarios, &set.states) else {
+            return Ok(Results::default());
+        };
+        let scenarios = &rules.replaced_scenarios() & selected;
         if scenarios.is_empty() || before.scenarios.is_empty() {
             return Ok(Results::default());
         } else if !set.has_other_content() {
             return Ok(before.clone());
         }
-        (self.asked.progress)(&format!("testing {} with the scenarios that the change edits or removes", set.name));
-        let [base, change] = self.versions;
-        let mut options = self.options_with_events(change, set);
+
+        (self.runs.asked.progress)(&format!("testing {} with the scenarios that the change edits or removes", set.name));
+        let [base, change] = self.runs.versions;
+        let features = normal(&base.folder.join(base.features_of(&old.name, &self.runs.configs[0])?));
+        let mut options = self.options_with_events(change);
         options.comparison.scenarios = Some(scenarios);
-        options.comparison.features.insert(new.name.clone(), normal(&base.folder.join(&self.configs[0].systems.own[&old.name].features)));
-        let mut results = run(change, std::slice::from_ref(&new.name), &options, &[], &change.what(self.asked)).await?;
-        for result in results.scenarios.iter_mut().filter(|result| result.place.file.starts_with(&base.top)) {
-            result.place.file = relative(&base.folder, &result.place.file).into();
-        }
+        options.comparison.features.insert(new.name.clone(), features);
+        let results = self.verify(change, std::slice::from_ref(&new.name), &options, &[], self.slots(new)).await?;
+
         let has_replaced = |run: &Results| run.scenarios.iter().any(|result| rules.is_of_replaced(result));
         if has_replaced(before) && !has_replaced(&results) {
             return Err(anyhow::anyhow!("the scenarios of the base gave no result on the new manifests of {}", set.name).into());
@@ -94,47 +158,86 @@ impl Runs<'_> {
         Ok(results)
     }
 
-    /// The only scenarios of a team's system that need to run; `None` for all. The id of a Rule may differ between the versions.
-    fn scenarios(&self, set: &Set) -> Option<BTreeSet<String>> {
-        let rules = set.rules.as_ref()?;
-        if self.is_repeat {
-            return Some(rules.scenarios_of(self.guarantees));
+    /// Applies the set as it is after the change over the set as it was.
+    async fn upgrade(&self) -> Result<Results, Problem> {
+        let version = &self.runs.versions[1];
+        let events = &self.job.events;
+        let is_asked =
+            (events.is_empty() || events.iter().any(|choice| choice.includes(Event::Upgrade))) && self.what(version).takes("GEN-9");
+        let (None, [Some(old), Some(new)]) = (&self.set.rules, &self.set.states) else { return Ok(Results::default()) };
+        let running = [old, new].map(|state| state.running.hashes());
+        // If the objects stay, the other events try the changed clients. Without those, the upgrade must.
+        let is_needed = old.hashes != new.hashes || running[0] != running[1] || self.is_only_upgrade();
+        if !is_asked || old.redis.is_empty() || new.redis.is_empty() || !is_needed {
+            return Ok(Results::default());
         }
-        (!set.has_other_content()).then(|| rules.scenarios_of(&rules.changed_ids()))
-    }
 
-    fn what(&self, version: &Version, set: &Set) -> Selection {
-        let form = set.states[version.side].as_ref().and_then(|state| state.form.clone());
-        let guarantees = if self.is_repeat && set.rules.is_some() { Vec::new() } else { self.guarantees.to_vec() };
-        Selection { guarantees, ..form.unwrap_or_else(|| version.what(self.asked)) }
-    }
-
-    /// The events that were asked for and that need only one version.
-    fn named_events(&self) -> Vec<Choice> {
-        self.events.iter().copied().filter(|choice| *choice != Choice::One(Event::Upgrade)).collect()
-    }
-
-    fn options_with_events(&self, version: &Version, set: &Set) -> Options {
-        let named = self.named_events();
-        let mut events = named.clone();
-        if (named.is_empty() || named.contains(&Choice::Default)) && self.guarantees.is_empty() {
-            events.extend(set.touched_events().into_iter().map(Choice::One));
-            events.extend((named.is_empty() && !events.is_empty()).then_some(Choice::Default));
+        let mut options = self.options(version, &self.what(version).of_a_path());
+        options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
+        options.comparison.is_old_supplied = true;
+        let key = self.key(1, (&self.set.name, &old.content, &new.places, &running), &options);
+        if let Some(known) = self.cached(&key) {
+            return Ok(known);
         }
-        let mut options = self.options(version, &self.what(version, set), set);
-        options.flags.extend(events.into_iter().flat_map(|event| ["--event".to_owned(), event.to_string()]));
+
+        // The old manifests are rendered already, with their own values.
+        let file = tempfile::Builder::new().prefix("base").suffix(".yaml").tempfile_in(version.top.with_file_name(""));
+        let file = file.context("there is no temporary file")?.into_temp_path();
+        fs::write(&file, old.running.to_yaml()?).context("the old manifests cannot be written")?;
+        let from = ["--from".to_owned(), file.display().to_string()];
+        let paths: Vec<String> = new.paths.iter().map(|path| version.as_path(path)).collect();
+        let report = self.verify(version, &paths, &options, &[&new.arguments()[..], &from].concat(), 1).await?;
+
+        let mut report = serde_json::json!(report);
+        name_the_base(&mut report, &from[1]);
+        let mut results: Results = serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
+        for scenario in &mut results.scenarios {
+            scenario.system = self.set.names[1].clone().unwrap_or_default();
+        }
+        self.runs.cache.add(key, &results);
+        Ok(results)
+    }
+
+    fn is_only_upgrade(&self) -> bool {
+        !self.job.events.is_empty() && self.job.events.iter().all(|choice| *choice == Choice::One(Event::Upgrade))
+    }
+
+    /// How much of the machine the run of one version takes.
+    fn slots(&self, state: &State) -> usize {
+        let half = self.runs.slot_count / 2;
+        let count = self.job.scenarios.as_ref().map_or(usize::MAX, std::collections::BTreeSet::len);
+        match self.job.kind {
+            JobKind::FileChecks | JobKind::SharedScenarios => 1,
+            JobKind::Events if state.is_single(None) => 1,
+            JobKind::Events => 2,
+            JobKind::Scenarios | JobKind::LongScenarios | JobKind::CapacityEvents => half.min(count),
+        }
+    }
+
+    fn what(&self, version: &Version) -> Selection {
+        let form = self.set.states[version.side].as_ref().and_then(|state| state.form.clone());
+        // Fingerprints select the scenarios of a system, because the id of a Rule may differ between the versions.
+        let guarantees = if self.is_repeat || self.job.scenarios.is_some() { Vec::new() } else { self.runs.asked.what.guarantees.clone() };
+        Selection { guarantees, ..form.unwrap_or_else(|| version.what(self.runs.asked)) }
+    }
+
+    /// With the events that need only one version.
+    fn options_with_events(&self, version: &Version) -> Options {
+        let mut options = self.options(version, &self.what(version));
+        let events = self.job.events.iter().filter(|choice| **choice != Choice::One(Event::Upgrade));
+        options.flags.extend(events.flat_map(|event| ["--event".to_owned(), event.to_string()]));
         options
     }
 
-    fn options(&self, version: &Version, what: &Selection, set: &Set) -> Options {
-        let uses = Uses::of(set, self.configs);
-        let mut flags = what.options(self.asked.config.as_deref());
+    fn options(&self, version: &Version, what: &Selection) -> Options {
+        let uses = Uses::of(self.set, self.runs.configs);
+        let mut flags = what.options(self.runs.asked.config.as_deref());
         flags.extend((!uses.are_all_caches).then(|| "--all-findings".to_owned()));
         let comparison = Comparison {
             uses: uses.stated,
-            unchanged: set.unchanged(),
+            unchanged: self.set.unchanged(),
             releases: version.selected.clone(),
-            scenarios: self.scenarios(set),
+            scenarios: self.job.scenarios.clone(),
             ..Comparison::default()
         };
         Options { flags, comparison }
@@ -142,11 +245,55 @@ impl Runs<'_> {
 
     /// The name of a verdict in the cache. Of the limits, the failover time of an operator decides it, and the trust decides what may run.
     fn key(&self, side: usize, content: impl Hash, options: &Options) -> String {
-        past::key((content, &self.configs[side].limits, options, self.asked.trust_change, self.asked.variables))
+        let Runs { configs, asked, .. } = self.runs;
+        digest((content, &configs[side].limits, options, asked.trust_change, asked.variables))
     }
 
     fn cached(&self, key: &str) -> Option<Results> {
-        if self.is_repeat { None } else { past::read(key) }
+        if self.is_repeat { None } else { VerdictCache::read(key) }
+    }
+
+    async fn verify(
+        &self,
+        version: &Version,
+        names: &[String],
+        options: &Options,
+        files: &[String],
+        slots: usize,
+    ) -> Result<Results, Problem> {
+        let slots = u32::try_from(slots.clamp(1, self.runs.slot_count)).context("--jobs is too large")?;
+        let _permit = self.runs.slots.acquire_many(slots).await.context("no run can start")?;
+        if self.stop.is_cancelled() {
+            return Err(Problem::interrupted());
+        }
+
+        // A comparison must not depend on timing, so the limits of the config file are left out.
+        let what = self.what(version);
+        let own = ["--evidence", &what.evidence.display().to_string(), "--no-config-limits", "--"].map(str::to_owned);
+        let call = Call {
+            request: protocol::Request::Compare(options.comparison.clone()),
+            arguments: &[&options.flags[..], files, &own, names].concat(),
+            folder: &version.folder,
+            trust: &what.trust,
+            shows_log: false,
+        };
+        let ended = call.run_until(self.stop, |_, _| {}).await?;
+        let mut results = match ended.results {
+            Some((results, _)) if !results.interrupted => results,
+            None if !self.stop.is_cancelled() && ended.exit != Some(Exit::Interrupted) => {
+                self.stop.cancel();
+                let when = ["before", "after"][version.side];
+                return Err(anyhow::anyhow!("the manifests could not be tested as they were {when} the change\n{}", ended.failure()).into());
+            }
+            _ => return Err(Problem::interrupted()),
+        };
+
+        // What cannot run is compared without a run.
+        let is_untested = |scenario: &ScenarioResult| {
+            scenario.survival.as_ref().is_some_and(|survival| survival.container.is_empty() && version.untested.contains(&survival.redis))
+        };
+        results.scenarios.retain(|scenario| !is_untested(scenario));
+        Ok(results)
     }
 }
 
@@ -157,49 +304,6 @@ fn without_unchanged(mut verdicts: [Results; 3], set: &Set) -> [Results; 3] {
         verdict.scenarios.retain(|scenario| scenario.survival.as_ref().is_none_or(|survival| !unchanged.contains(&survival.redis)));
     }
     verdicts
-}
-
-fn cache_unless_pull_failed(key: &str, verdict: &Results) {
-    // The registry may give the image next time.
-    if is_without_registries() || !verdict.remarks.iter().any(|remark| matches!(remark.kind, RemarkKind::FailedPull { .. })) {
-        past::keep(key, verdict);
-    }
-}
-
-/// Applies the set as it is after the change over the set as it was.
-async fn upgrade(version: &Version, set: &Set, runs: &Runs<'_>) -> Result<Results, Problem> {
-    let is_asked = (runs.events.is_empty() || runs.events.iter().any(|choice| choice.includes(Event::Upgrade)))
-        && runs.what(version, set).takes("GEN-9");
-    let (None, [Some(old), Some(new)]) = (&set.rules, &set.states) else { return Ok(Results::default()) };
-    let running = [old, new].map(|state| state.running.hashes());
-    // If the objects stay, the other events try the changed clients. Without those, the upgrade must.
-    let is_needed = old.hashes != new.hashes || running[0] != running[1] || runs.events == [Choice::One(Event::Upgrade)];
-    if !is_asked || old.redis.is_empty() || new.redis.is_empty() || !is_needed {
-        return Ok(Results::default());
-    }
-    let what = runs.what(version, set).of_a_path();
-    let mut options = runs.options(version, &what, set);
-    options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
-    options.comparison.is_old_supplied = true;
-    let key = || runs.key(1, (&set.name, &old.content, &new.places, &running), &options);
-    if let Some(known) = runs.cached(&key()) {
-        return Ok(known);
-    }
-    // The old manifests are rendered already, with their own values.
-    let file = tempfile::Builder::new().prefix("base").suffix(".yaml").tempfile_in(version.top.with_file_name(""));
-    let file = file.context("there is no temporary file")?;
-    fs::write(&file, old.running.to_yaml()?).context("the old manifests cannot be written")?;
-    let from = ["--from".to_owned(), file.path().display().to_string()];
-    let paths: Vec<String> = new.paths.iter().map(|path| version.as_path(path)).collect();
-    let report = run(version, &paths, &options, &[&new.arguments()[..], &from].concat(), &what).await?;
-    let mut report = serde_json::json!(report);
-    name_the_base(&mut report, &from[1]);
-    let report: Results = serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
-    let system = set.names[1].clone().unwrap_or_default();
-    let scenarios = report.scenarios.into_iter().map(|scenario| ScenarioResult { system: system.clone(), ..scenario }).collect();
-    let verdict = Results { scenarios, ..report };
-    cache_unless_pull_failed(&key(), &verdict);
-    Ok(verdict)
 }
 
 /// Replaces each place in the temporary file of the old manifests, whose name and lines tell a reader nothing.
@@ -221,82 +325,9 @@ fn name_the_base(report: &mut Value, file: &str) {
     }
 }
 
-/// The sets of one run, each with its index.
-struct Batch<'s> {
-    options: Options,
-    /// The index of a set that shares its run with no other.
-    alone: Option<usize>,
-    group: Vec<(usize, &'s State)>,
-}
-
-/// What each set came to in a version.
-async fn verdicts(version: &Version, sets: &[&Set], runs: &Runs<'_>) -> Result<Vec<Results>, Problem> {
-    let side = version.side;
-    if runs.named_events().is_empty() && !runs.events.is_empty() {
-        return Ok(vec![Results::default(); sets.len()]);
-    }
-    // A pull changes what the images of the cache are, and with them the key.
-    let key = |set: &Set, options: &Options| set.states[side].as_ref().map(|state| runs.key(side, (&state.name, &state.places), options));
-    let (mut verdicts, mut missing) = (Vec::new(), Vec::<Batch<'_>>::new());
-    for (index, set) in sets.iter().enumerate() {
-        let options = runs.options_with_events(version, set);
-        let known = key(set, &options).map_or_else(|| Some(Results::default()), |key| runs.cached(&key));
-        if let (None, Some(state)) = (&known, &set.states[side]) {
-            let alone = state.runs_alone.then_some(index);
-            match missing.iter_mut().find(|batch| batch.options == options && batch.alone == alone) {
-                Some(batch) => batch.group.push((index, state)),
-                None => missing.push(Batch { options, alone, group: vec![(index, state)] }),
-            }
-        }
-        verdicts.push(known.unwrap_or_default());
-    }
-    for Batch { options, alone, group } in missing {
-        let (names, with) = match (alone, group.as_slice()) {
-            (Some(_), [(_, state)]) if state.form.is_some() => (state.paths.iter().map(|path| version.as_path(path)).collect(), Vec::new()),
-            (Some(_), [(_, state)]) => (state.paths.clone(), state.arguments()),
-            // An overlay may start from the same state as its base.
-            _ => (group.iter().map(|(_, state)| &state.name).collect::<BTreeSet<_>>().into_iter().cloned().collect(), Vec::new()),
-        };
-        let report = run(version, &names, &options, &with, &runs.what(version, sets[group[0].0])).await?;
-        for (index, state) in group {
-            let is_draft = |scenario: &ScenarioResult| sets[index].rules.as_ref().is_some_and(|rules| rules.is_of_draft(side, scenario));
-            let named = |scenario: &ScenarioResult| ScenarioResult { system: state.name.clone(), ..scenario.clone() };
-            let scenarios = report.scenarios.iter().filter(|scenario| is_of(state, scenario) && !is_draft(scenario)).map(named).collect();
-            verdicts[index] = Results { scenarios, remarks: report.remarks.clone(), interrupted: report.interrupted };
-            if let Some(key) = key(sets[index], &options) {
-                cache_unless_pull_failed(&key, &verdicts[index]);
-            }
-        }
-    }
-    Ok(verdicts)
-}
-
-/// Whether a result of a shared run belongs to this set. A system may have the name of a folder.
+/// Whether a result belongs to this set. A folder may hold other deployments, or have the name of a system.
 fn is_of(state: &State, result: &ScenarioResult) -> bool {
     let has_its_name = normal(result.system.as_ref()) == normal(state.name.as_ref());
     let is_of_a_path = result.survival.is_some() || is_generic(&result.guarantee);
     state.form.is_some() || if state.has_guarantees { result.system == state.name } else { has_its_name && is_of_a_path }
-}
-
-async fn run(version: &Version, names: &[String], options: &Options, files: &[String], what: &Selection) -> Result<Results, Problem> {
-    // A comparison must not depend on timing, so the limits of the config file are left out.
-    let own = ["--evidence", &what.evidence.display().to_string(), "--no-config-limits", "--"].map(str::to_owned);
-    let call = Call {
-        request: protocol::Request::Compare(options.comparison.clone()),
-        arguments: &[&options.flags[..], files, &own, names].concat(),
-        folder: &version.folder,
-        trust: &what.trust,
-        shows_log: false,
-    };
-    let ended = call.run(|_, _| {}).await?;
-    let Some((mut results, _)) = ended.results else {
-        let when = ["before", "after"][version.side];
-        return Err(anyhow::anyhow!("the manifests could not be tested as they were {when} the change\n{}", ended.failure()).into());
-    };
-    // What cannot run is compared without a run.
-    let is_untested = |scenario: &ScenarioResult| {
-        scenario.survival.as_ref().is_some_and(|survival| survival.container.is_empty() && version.untested.contains(&survival.redis))
-    };
-    results.scenarios.retain(|scenario| !is_untested(scenario));
-    Ok(results)
 }

@@ -76,10 +76,10 @@ fn hold_back_start(base: &Config, changed: &mut Value) -> bool {
     let mut starts_more = false;
     let Some(systems) = changed.get_mut("systems").and_then(Value::as_object_mut) else { return false };
     for (name, system) in systems {
-        let Some(system) = system.as_object_mut().filter(|system| system.contains_key("features")) else { continue };
+        let Some(system) = system.as_object_mut().filter(|system| system.contains_key("manifests")) else { continue };
         let allowed: &[String] = match base.systems.start.get(name) {
             Some(allowed) => allowed,
-            None if base.systems.start.is_empty() || base.systems.own.contains_key(name) => continue,
+            None if base.systems.start.is_empty() || base.systems.sources.contains_key(name) => continue,
             // A new or renamed system must not get around the key.
             None => &[],
         };

@@ -4,8 +4,12 @@ use super::request::Request;
 use crate::{
     base::{root::Root, trust::Trust},
     compare::versions::{LeftOut, Repository, VersionError},
+    config_file::Config,
     manifest::{compose, normal},
-    scenario::{problem::Problem, selection::Selection},
+    scenario::{
+        problem::Problem,
+        selection::{Selection, home::home},
+    },
 };
 use std::{
     collections::BTreeSet,
@@ -74,6 +78,14 @@ impl Version {
         let mut what = asked.what.within(&self.folder, &self.other, asked.here);
         what.charts.rendered.clone_from(&self.selected);
         Selection { trust: self.trust.clone(), ..what }
+    }
+
+    /// The file or folder with the features of a system, from this version's folder.
+    pub(super) fn features_of(&self, system: &str, config: &Config) -> Result<PathBuf, Problem> {
+        match config.systems.own.get(system) {
+            Some(own) => Ok(own.features.clone()),
+            None => Ok(home(&self.program, self.root())?.join("features").join(system)),
+        }
     }
 
     /// A path from this version's folder, as it is from the top of the repository; `None` if it is outside.

@@ -114,7 +114,7 @@ impl<'s> Index<'s> {
 }
 
 /// Whether a Service leads to pods of the workload, or to one of them by its name.
-pub(in crate::manifest) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
+pub(crate) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
     let Some(mut wanted) = service.at("/spec/selector").and_then(Value::as_object).cloned() else { return false };
     if let Some(pod) = wanted.remove(POD_NAME) {
         let set = pod.as_str().and_then(|pod| pod.rsplit_once('-')).map(|(set, _)| set);

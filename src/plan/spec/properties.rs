@@ -63,6 +63,8 @@ pub(crate) enum Property {
     /// It only lets time pass.
     OnlyWaits,
 
+    /// It checks alert rules, monitors or dashboards.
+    ReadsMonitoring,
     /// It gives a metric a value for the alerts.
     StatesMetric,
     /// It checks a restore, so clients must write after the backup.

@@ -45,18 +45,11 @@ impl System {
     /// # Errors
     /// [`SystemError`] when there is no such system or path, or its features cannot be read.
     pub(crate) fn among(built_ins: BuiltIns, name: &str, home: &Path, manifests: Option<&Path>, root: &Root) -> Result<Self, SystemError> {
-        if let Some(BuiltIn { entry, .. }) = built_ins.find(name) {
-            let tree = manifests.map_or_else(|| home.join("k8s").join(name), Path::to_path_buf);
-            // At the top of a repository, the template and the other overlays are not meant to be applied.
-            let is_repository = ["template/k8s", "k8s/overlays/dev"].iter().any(|folder| tree.join(folder).under(root).is_dir())
-                && tree.join("k8s").under(root).is_dir()
-                && kustomization_in(&tree, root).is_none();
-            let tree = if is_repository { tree.join("k8s") } else { tree };
+        if let Some(built_in) = built_ins.find(name) {
+            let tree = tree_at(&manifests.map_or_else(|| home.join("k8s").join(name), Path::to_path_buf), root);
             let mut documents = Document::read_all_with_remarks(&home.join("features").join(name), root)?.0;
             Conditions::of(&tree, &home.join("k8s").join(name), root)?.select(&mut documents);
-            let named = tree.join(entry);
-            // The document's own entry where the tree has it; another team's layout is taken as it is.
-            let manifests = if *entry != "." && named.under(root).is_dir() { named } else { tree.clone() };
+            let manifests = built_in.applied_part(&tree, root);
             return Ok(Self { name: name.into(), documents, tree, manifests });
         }
         let path = Path::new(name);
@@ -66,4 +59,21 @@ impl System {
         let documents = Document::read_all_with_remarks(&home.join("features/generic"), root)?.0;
         Ok(Self { name: name.into(), documents, tree: path.into(), manifests: path.into() })
     }
+}
+
+impl BuiltIn {
+    /// The entry of its document, if these manifests have it. Another team's layout is taken as it is.
+    pub(crate) fn applied_part(&self, manifests: &Path, root: &Root) -> PathBuf {
+        let tree = tree_at(manifests, root);
+        let entry = tree.join(self.entry);
+        if self.entry != "." && entry.under(root).is_dir() { entry } else { tree }
+    }
+}
+
+/// At the top of a repository, the template and the other overlays are not meant to be applied.
+fn tree_at(path: &Path, root: &Root) -> PathBuf {
+    let is_repository = ["template/k8s", "k8s/overlays/dev"].iter().any(|folder| path.join(folder).under(root).is_dir())
+        && path.join("k8s").under(root).is_dir()
+        && kustomization_in(path, root).is_none();
+    if is_repository { path.join("k8s") } else { path.to_owned() }
 }

@@ -16,7 +16,7 @@ const SMALL_REQUESTS: [u64; 2] = [450, 3 << 29];
 
 impl Case {
     /// Whether it only reads the manifests.
-    pub(super) fn reads_only_files(&self) -> bool {
+    pub(crate) fn reads_only_files(&self) -> bool {
         self.scenario.steps.with_roles().all(|(step, role)| role == StepType::Then || Property::OnlyReads.is_of(step))
     }
 

@@ -1,7 +1,12 @@
 //! Guesses how long a case takes on a cluster, from its tags, its steps and its manifests. It reads nothing of the machine.
 
 use super::Case;
-use crate::{base::time::duration, plan::spec::Property, survival::events::Replacement, targets::Manner};
+use crate::{
+    base::time::duration,
+    plan::spec::Property,
+    survival::{Event, events::Replacement},
+    targets::Manner,
+};
 use cucumber::gherkin::{Step, StepType};
 use std::time::Duration;
 
@@ -37,6 +42,14 @@ pub(crate) async fn expected_time(case: &Case) -> Duration {
     let waits: Duration = steps.iter().filter_map(stated_wait).sum();
     let long = if case.is_tagged("long") { LONG } else { Duration::ZERO };
     start + STEP * count(steps.len()) + ACTION * actions + pods * rollouts + waits.max(long)
+}
+
+impl Case {
+    /// Whether it has the tag `@long`, waits as long, or fills Redis.
+    pub(crate) fn is_long(&self) -> bool {
+        let waits: Duration = self.scenario.steps.iter().filter_map(stated_wait).sum();
+        self.is_tagged("long") || waits >= LONG || self.injected().any(Event::is_on_request)
+    }
 }
 
 /// The time that a step says it lasts. A limit such as `within 60 seconds` is none.

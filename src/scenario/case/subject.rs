@@ -236,6 +236,10 @@ impl Subject {
         self.untested.is_some() || self.untested().iter().any(|untested| untested.needs_operator)
     }
 
+    pub(crate) fn runs_applications(&self) -> bool {
+        self.run_applications.is_some()
+    }
+
     pub(crate) fn names_applications(&self) -> bool {
         self.run_applications.as_ref().is_some_and(|request| !request.names.is_empty())
     }

@@ -64,6 +64,11 @@ impl Dashboard {
         absolute.ancestors().take(levels + 1).flat_map(tails).find(|file| file.is_file())
     }
 
+    /// The name of that file, without its folders.
+    pub(crate) fn file_name() -> &'static Path {
+        Path::new(FILE.rsplit('/').next().unwrap_or(FILE))
+    }
+
     /// What its panels ask for, each with the panel's title.
     ///
     /// # Errors

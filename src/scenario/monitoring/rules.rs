@@ -23,6 +23,11 @@ pub struct Rule {
     json: Value,
 }
 
+/// Whether the object holds alerting or recording rules.
+pub(crate) fn has_rules(object: &Object) -> bool {
+    !groups(object).is_empty()
+}
+
 impl Rule {
     /// Every rule of the set, in its order.
     ///

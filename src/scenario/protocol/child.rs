@@ -3,7 +3,13 @@
 use super::{DecodeError, Message, Request, Results, TestOutcome, decode};
 use crate::{base::trust::Trust, report::inert, verdicts::Exit};
 use anyhow::Context as _;
+use futures::future::try_join;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use std::{
+    convert::Infallible,
     env,
     io::{self, Write as _},
     path::Path,
@@ -11,8 +17,9 @@ use std::{
 };
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncRead, BufReader},
-    process::Command,
+    process::{Child, Command},
 };
+use tokio_util::sync::CancellationToken;
 
 /// Started under this name, a test program is the command-line program.
 pub(crate) const PROGRAM: &str = "redis-conformance";
@@ -47,17 +54,27 @@ pub(crate) struct Ended {
 impl Call<'_> {
     /// Runs it to its end, and passes on the outcome of each test as it comes. Dropping the future kills the child.
     pub(crate) async fn run(self, on_test: impl FnMut(String, TestOutcome)) -> anyhow::Result<Ended> {
+        self.run_until(&CancellationToken::new(), on_test).await
+    }
+
+    /// The same. At `stop` the child is interrupted, and cleans up before this returns.
+    pub(crate) async fn run_until(self, stop: &CancellationToken, on_test: impl FnMut(String, TestOutcome)) -> anyhow::Result<Ended> {
         let mut command = Command::new(env::current_exe().context("this program cannot be started again")?);
         command.arg0(PROGRAM).arg("verify").arg(self.request.argument().context("the request cannot be written")?).args(self.arguments);
         if let Some(environment) = self.trust.environment() {
             command.env_clear().envs(environment);
         }
         command.current_dir(self.folder);
-        converse(command, self.shows_log, on_test).await
+        converse(command, self.shows_log, stop, on_test).await
     }
 }
 
-async fn converse(mut command: Command, shows_log: bool, mut on_test: impl FnMut(String, TestOutcome)) -> anyhow::Result<Ended> {
+async fn converse(
+    mut command: Command,
+    shows_log: bool,
+    stop: &CancellationToken,
+    mut on_test: impl FnMut(String, TestOutcome),
+) -> anyhow::Result<Ended> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().context("this program cannot be started again")?;
     let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).context("verify has no output")?;
@@ -70,11 +87,24 @@ async fn converse(mut command: Command, shows_log: bool, mut on_test: impl FnMut
         log.push(line);
         Ok(())
     });
-    tokio::try_join!(reply, progress)?;
+    tokio::select! {
+        read = try_join(reply, progress) => read?,
+        never = terminate_at(stop, &child) => match never {},
+    };
     let code = child.wait().await.context("the exit code of verify cannot be read")?.code();
     ended.exit = Exit::ALL.iter().copied().find(|exit| Some(exit.code().into()) == code);
     ended.log.append(&mut log);
     Ok(ended)
+}
+
+async fn terminate_at(stop: &CancellationToken, child: &Child) -> Infallible {
+    stop.cancelled().await;
+    if let Some(id) = child.id()
+        && let Err(error) = kill(Pid::from_raw(id.cast_signed()), Signal::SIGTERM)
+    {
+        tracing::debug!(%error, "verify has ended already");
+    }
+    std::future::pending().await
 }
 
 async fn each_line(stream: impl AsyncRead + Unpin, mut take: impl FnMut(String) -> anyhow::Result<()>) -> anyhow::Result<()> {
@@ -133,7 +163,7 @@ mod tests {
     async fn printing(stdout: &[String], stderr: &str) -> (anyhow::Result<Ended>, Vec<String>) {
         let (mut command, mut tests) = (Command::new("sh"), Vec::new());
         command.args(["-c", r#"printf '%s\n' "$@"; echo "$0" >&2; exit 3"#, stderr]).args(stdout);
-        (converse(command, false, |name, _| tests.push(name)).await, tests)
+        (converse(command, false, &CancellationToken::new(), |name, _| tests.push(name)).await, tests)
     }
 
     #[tokio::test]

@@ -191,10 +191,13 @@ impl Selection {
         }
 
         let configured = self.of_system(name, config);
-        let system = System::among(config.built_ins, name, home, configured.manifests_given(), root).map_err(|error| match error {
+        let mut system = System::among(config.built_ins, name, home, configured.manifests_given(), root).map_err(|error| match error {
             unknown @ SystemError::Unknown { .. } => Problem::usage(unknown),
             other => Problem::from(anyhow::Error::from(other)),
         })?;
+        if let Some(features) = config.systems.features_of_base.get(name) {
+            system.documents = Document::read_all_with_remarks(features, root).map_err(anyhow::Error::from)?.0;
+        }
         Ok((system, if is_built_in && !is_checkout(root) { configured.unused_folders(name, config) } else { Vec::new() }))
     }
 

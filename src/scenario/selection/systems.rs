@@ -12,6 +12,14 @@ impl Selection {
         Self { manifests: manifests.clone(), ..self.after(source) }
     }
 
+    /// The same with only the part of the manifests that this system applies.
+    pub(crate) fn applied_by(mut self, name: &str, config: &Config) -> Self {
+        if let (Some(built_in), [tree]) = (config.built_in(name), self.manifests.as_mut_slice()) {
+            *tree = built_in.applied_part(tree, self.trust.root());
+        }
+        self
+    }
+
     /// The same for each variant of a system.
     pub(crate) fn variants<'c>(&'c self, name: &str, config: &'c Config) -> impl Iterator<Item = (&'c String, Self)> + use<'c> {
         let variants = config.systems.variants.get(name);

@@ -245,6 +245,7 @@ async fn each_redis_is_up(world: &mut World) -> Step {
     Failure::all(failures)
 }
 
+declare!(a_monitor_leads_to_each: ReadsMonitoring);
 /// Checks that a ServiceMonitor in the manifests selects every exporter that runs beside Redis.
 /// Fix: Let a `ServiceMonitor` select the exporter's Service, with that Service's name for the port and the exporter's path and scheme.
 #[then("a ServiceMonitor selects each exporter")]
@@ -256,6 +257,7 @@ async fn a_monitor_leads_to_each(world: &mut World) -> Step {
     world.asks_one_workload()
 }
 
+declare!(the_series_of_alerts_exist: ReadsMonitoring);
 /// Searches the exporters' output for each metric in the alert rules. An alert on metrics from elsewhere counts as not asked.
 #[then("every metric in the alerts comes from an exporter or from the cache client")]
 async fn the_series_of_alerts_exist(world: &mut World) -> Step {
@@ -271,6 +273,7 @@ async fn the_series_of_alerts_exist(world: &mut World) -> Step {
     all_are_shown(world, &asked).await
 }
 
+declare!(the_series_of_the_dashboard_exist: ReadsMonitoring);
 /// Searches the exporters' output for each metric in the Grafana dashboards. A panel on metrics from elsewhere counts as not asked.
 #[then("every metric in the dashboard comes from an exporter or from the cache client")]
 async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
@@ -325,6 +328,7 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
     Ok(())
 }
 
+declare!(the_client_is_scraped: ReadsMonitoring);
 /// If an alert reads a metric of the cache's client, there must be a ServiceMonitor or PodMonitor besides the exporter's.
 /// Fix: Add a `ServiceMonitor` for the application that publishes these metrics.
 #[then("Prometheus scrapes the cache's client if an alert reads its metrics")]
@@ -348,6 +352,7 @@ async fn the_client_is_scraped(world: &mut World) -> Step {
     Failure::all(readers.iter().map(|rule| Failure::violated_at(rule.place.clone(), format!("{} {problem}", rule.name))))
 }
 
+declare!(each_alert_can_fire: ReadsMonitoring);
 /// Simulates each failure at its worst. Every alert must fire at least once. One whose metrics are not simulated counts as not asked.
 #[then("each alert can fire")]
 async fn each_alert_can_fire(world: &mut World) -> Step {
@@ -383,6 +388,7 @@ async fn each_alert_can_fire(world: &mut World) -> Step {
     Failure::all(failures).map_err(|failure| failure.held_against(record))
 }
 
+declare!(the_dashboard_is_there: ReadsMonitoring);
 /// Finds the Grafana dashboard with this uid, in a ConfigMap or a nearby `grafana` folder, and checks its queries with `promtool`.
 /// Fix: Provide a dashboard with the `uid` {1} and a valid query in each panel.
 #[then(expr = "the dashboard {string} exists, and its queries are valid")]
@@ -400,6 +406,7 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
     Promtool::find()?.check(queries).await?.map_err(|words| Failure::violated_at(dashboard.place.clone(), words))
 }
 
+declare!(no_alert_fires: ReadsMonitoring);
 /// Tests the alert rules with simulated metrics in which one value is at this level, such as `90 percent of maxmemory in use`.
 #[then(expr = "no alert fires at {int} {}")]
 async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step {
@@ -410,6 +417,7 @@ async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step 
     world.stage.alerts_are_silent(&course, Course::CHANGE + Course::REST, |_| None).await
 }
 
+declare!(an_alert_fires: ReadsMonitoring);
 /// Simulates metrics that reach this level, such as `91 percent of maxmemory in use`. An alert must fire in time.
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
 async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> Step {
@@ -418,6 +426,7 @@ async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: Str
     world.stage.an_alert_fires(&course, &format!("{value} {measure}"), Duration::from_mins(within.into())).await
 }
 
+declare!(an_alert_fires_after: ReadsMonitoring);
 /// Simulates `a Redis that does not answer its exporter`, `a pod that answers no scrape` or `a replica without its master`.
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]
 async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> Step {
@@ -546,6 +555,7 @@ async fn the_metric_rises(world: &mut World, series: String, amount: f64, time: 
     state_metric(world, &series, Value::Grows(amount / time.0.as_secs_f64())).await
 }
 
+declare!(the_alert_fires: ReadsMonitoring);
 /// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is simulated, and counts from their change.
 #[then(expr = "the alert {string} fires within {duration}")]
 async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> Step {
@@ -569,12 +579,14 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
     Err(Failure::violated(seen).pointing_to(alerts.first().map(|inputs| inputs.alert.place.clone())))
 }
 
+declare!(the_alert_does_not_fire: ReadsMonitoring);
 /// The alert must stay silent for this long on the stated metrics. It is not tested unless each metric that it reads has a value.
 #[then(expr = "the alert {string} does not fire within {duration}")]
 async fn the_alert_does_not_fire(world: &mut World, name: String, time: words::Duration) -> Step {
     stay_silent(world, Some(&name), Some(time.0)).await
 }
 
+declare!(no_alert_fires_on_stated_metrics: ReadsMonitoring);
 /// Each alert that reads a stated metric must stay silent for an hour beyond its `for`. A metric that no alert reads tests nothing.
 #[then("no alert fires")]
 async fn no_alert_fires_on_stated_metrics(world: &mut World) -> Step {

@@ -12,6 +12,7 @@ use crate::plan::{
 };
 
 pub(super) const SYSTEM: BuiltIn = BuiltIn {
+    files: &["REDIS_DATABASE_PATTERN.md", steps::TEMPLATE],
     topics: &[
         ("MCP servers and their databases", &["mcp/steps/databases.rs", "mcp/steps/tables.rs", "mcp/steps/template.rs"]),
         ("Tenants of MCP servers", &["mcp/steps/tenants/"]),

@@ -32,6 +32,7 @@ pub use canary::{GREETED, GREETER_PORT};
 pub(crate) use multicall::ADMISSION;
 pub use multicall::{GLUTTON, GREETER, PAUSE, VISITOR, multicall};
 pub use node::NODE_IMAGE;
+pub(crate) use node::PROGRAMS;
 use redis::Redis;
 use registry::Source;
 pub use registry::{Listener, Unpacked, cache, remove_leftovers};

@@ -10,7 +10,8 @@ use std::{
 pub const NODE_IMAGE: &str = "redis-conformance-node";
 
 /// What a run starts beside Redis and PostgreSQL, where this machine has it.
-const PROGRAMS: [&str; 9] = ["bash", "helm", "kubectl", "kustomize", "nft", "nsenter", "openssl", "prometheus-redis-exporter", "promtool"];
+pub(crate) const PROGRAMS: [&str; 9] =
+    ["bash", "helm", "kubectl", "kustomize", "nft", "nsenter", "openssl", "prometheus-redis-exporter", "promtool"];
 
 /// `openssl` makes no certificate without its configuration. That of this machine may include files that lie elsewhere.
 const OPENSSL: (&str, &str) = (

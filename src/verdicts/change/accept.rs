@@ -5,7 +5,7 @@ use crate::{
     survival::Event,
     verdicts::finding::{Basis, Finding, Severity},
 };
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 const NOT_TESTED: &str = "not-tested";
 const REMOVED: &str = "redis-removed";
@@ -37,7 +37,13 @@ impl Changes {
             let path = Some(change.system.as_str()).filter(|path| *path != ".");
             entries.extend(self.ids(change).into_iter().filter(|id| everywhere != Some(*id)).map(|id| (id, path)));
         }
-        entries
+
+        // An entry also covers the overlays below its path.
+        let is_covered = |id: &str, path: &str| {
+            let mut above = Path::new(path).ancestors().skip(1);
+            above.any(|folder| entries.contains(&(id, folder.to_str().filter(|folder| !folder.is_empty()))))
+        };
+        entries.iter().copied().filter(|(id, path)| !path.is_some_and(|path| is_covered(id, path))).collect()
     }
 
     /// Lets everything pass whose ids all have a `reason`.

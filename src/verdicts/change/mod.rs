@@ -1,6 +1,7 @@
 //! What a change of the manifests does to what they keep: two verdicts, held against each other.
 
 mod accept;
+mod coverage;
 mod edits;
 mod exit;
 mod guarantees;
@@ -21,6 +22,7 @@ use crate::{
         events::{Fills, Master, Replacement},
     },
 };
+pub(crate) use coverage::NotRun;
 pub(crate) use edits::{EditKind, RuleEdit};
 pub(crate) use guarantees::GuaranteeRuns;
 use seen::{Key, Seen, found};
@@ -180,6 +182,9 @@ pub struct Changes {
     pub of_compose: BTreeSet<String>,
     /// The indices of the findings that the base has too.
     pub(crate) old: BTreeSet<usize>,
+    pub(crate) not_run: Vec<NotRun>,
+    /// By a deployment, the others that took its results.
+    pub(crate) shared: BTreeMap<String, Vec<String>>,
 }
 
 impl Changes {

@@ -67,7 +67,7 @@ fn commit(repository: &Repository, script: &str) {
 }
 
 /// Commits what `base` makes of the team's files, then the `change`.
-fn gate(base: &str, change: &str, arguments: &str) -> Answer {
+fn history(base: &str, change: &str) -> Repository {
     let repository = Repository::of(&[
         ("redis-conformance.yaml", "systems:\n  depot: {features: redis.feature, manifests: k8s, documents: [redis.md]}\n"),
         ("redis.feature", FEATURE),
@@ -78,7 +78,11 @@ fn gate(base: &str, change: &str, arguments: &str) -> Answer {
     ]);
     commit(&repository, base);
     commit(&repository, change);
-    repository.run(&format!("gate --base HEAD~ {arguments}"))
+    repository
+}
+
+fn gate(base: &str, change: &str, arguments: &str) -> Answer {
+    history(base, change).run(&format!("gate --base HEAD~ {arguments}"))
 }
 
 #[rstest]
@@ -215,6 +219,52 @@ fn a_compose_system_has_one_entry_to_accept() {
     let answer = gate(AS_COMPOSE, "sed -i 's/data:/other:/' compose.yaml", "--event upgrade");
     answer.is(1, &["volume-replaced"]);
     assert_eq!(["- finding:", "\nservice jobs in "].map(|line| answer.output.matches(line).count()), [1, 1], "{}", answer.output);
+}
+
+/// A check of the files, and a scenario that outlasts any test.
+const QUICK_AND_ENDLESS: &str = r#"echo 'Feature: Jobs' >redis.feature
+append @JOB-1 'Rule: One claim' 'Scenario: its size' 'Given the manifests' \
+'Then the field "/spec/template/spec/containers/0/args/5" of the object "StatefulSet/jobs" is 900'
+append @JOB-2 'Rule: Scanners' 'Scenario: they connect' 'Given Redis runs' 'Then the setting "maxclients" of Redis is at least 500'
+append @JOB-3 'Rule: Time' 'Scenario: it passes' 'Given Redis runs' 'When 20 minutes have passed' 'Then Redis is ready within 5 seconds'"#;
+const ALL_THREE: &str = "--guarantee JOB-1 --guarantee JOB-2 --guarantee JOB-3";
+
+#[rstest]
+#[case::at_the_files("", &["before: JOB-1\n", "scenarios of JOB-2, JOB-3 in depot"])]
+#[case::past_what_is_accepted("accept JOB-1", &["before: JOB-2\n", "scenarios of JOB-3 in depot"])]
+fn fail_fast_ends_at_the_first_regression(#[case] more: &str, #[case] words: &[&str]) {
+    gate(QUICK_AND_ENDLESS, &format!("redis s/900/100/; {more}"), &format!("--fail-fast {ALL_THREE}")).is(1, words);
+}
+
+#[test]
+fn an_interrupted_gate_reports_what_it_has() {
+    let script = format!(
+        "mkfifo ../log; redis-conformance gate --base HEAD~ {ALL_THREE} 2>../log &
+         while read -r line; do [[ $line != 'worse so far in depot: JOB-2' ]] || kill $!; done <../log; wait $!"
+    );
+    let answer = history(QUICK_AND_ENDLESS, "redis s/900/100/").shell(&script);
+    answer.is(130, &["JOB-2 Scanners", "holds → VIOLATED", "Not run, because the gate ended early: scenarios of JOB-3"]);
+}
+
+#[rstest]
+#[case::its_field("redis s/900/800/", 4, "the change edits what it checks")]
+#[case::another_field("redis s/64mb/32mb/", 0, "not tested, as before: JOB-2")]
+fn a_scenario_without_a_verdict_still_guards_its_subject(#[case] change: &str, #[case] exit: i32, #[case] words: &str) {
+    let base = r#"rule 'the field "/spec/template/spec/containers/0/args/5" of the object "StatefulSet/jobs" is a success'"#;
+    gate(base, change, "--guarantee JOB-2").is(exit, &[words]);
+}
+
+const OVERLAYS: &str = r#"rm redis-conformance.yaml; mkdir east west
+for name in east west; do echo "{namespace: $name, resources: [../k8s]}" >$name/kustomization.yaml; done"#;
+
+#[rstest]
+#[case::harmless("redis s/900/800/", 0, true)]
+#[case::with_findings_of_its_own("redis s/yes/no/", 1, false)]
+#[case::that_names_one_namespace("redis 's/--hz/--replica-announce-ip, jobs.east, &/'", 0, false)]
+fn overlays_in_other_namespaces_share_a_run_and_a_table(#[case] change: &str, #[case] exit: i32, #[case] is_shared: bool) {
+    let answer = gate(OVERLAYS, change, "--event container-killed");
+    answer.is(exit, &["\nStatefulSet east/jobs in east; StatefulSet west/jobs in west\n"]);
+    assert_eq!(answer.output.contains("as in east, so they share its run: west."), is_shared, "{}", answer.output);
 }
 
 const DOCUMENT: &str = "# Jobs

@@ -3,6 +3,7 @@
 mod advice;
 mod applications;
 mod assumed;
+mod built_in;
 mod cases;
 mod compose;
 mod definitions;

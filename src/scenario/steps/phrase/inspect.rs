@@ -25,6 +25,12 @@ pub(crate) fn files_read_by(step: &Step) -> Vec<String> {
     named_in_forms(step).unwrap_or_default().into_iter().filter(|(kind, _)| *kind == "file").map(|(_, name)| name).collect()
 }
 
+/// The kind and the name of each thing that the step names, even if its comparison is wrong.
+pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, String)> {
+    let declared = Property::named_by(step).into_iter().map(|(kind, name)| (kind, unescaped(name)));
+    declared.chain(named_in_forms(step).unwrap_or_default()).collect()
+}
+
 /// The kind and the name of each object that the step needs.
 ///
 /// # Errors

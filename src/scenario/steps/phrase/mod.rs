@@ -15,7 +15,7 @@ use crate::{
 };
 use cucumber::gherkin;
 pub(crate) use hint::nearest;
-pub(crate) use inspect::{files_read_by, inspect, needs_applications};
+pub(crate) use inspect::{files_read_by, inspect, named_by, needs_applications};
 use std::{path::PathBuf, sync::Arc};
 
 /// The doc comments of step functions, with file and line of their attributes.

@@ -210,6 +210,9 @@ impl Stage {
         let root = tree.ancestors().nth(2).unwrap_or(&tree);
         let copied = folder.path().join(tree.strip_prefix(root).unwrap_or(&tree));
         copy(&tree, &copied).map_err(broken)?;
+        if self.trust().is_inside(&tree) {
+            self.trust().admit_copy(&copied);
+        }
         if let Some(mutant) = self.case.mutant
             && let Change::File { name, .. } = mutant.change
         {

@@ -5,3 +5,5 @@ mod databases;
 mod tables;
 mod template;
 mod tenants;
+
+pub(super) use template::TEMPLATE;

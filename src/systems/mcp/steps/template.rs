@@ -11,7 +11,7 @@ use cucumber::when;
 use serde_json::json;
 use std::sync::Arc;
 
-const TEMPLATE: &str = "template/k8s/deployment.yaml";
+pub(in crate::systems::mcp) const TEMPLATE: &str = "template/k8s/deployment.yaml";
 
 /// Replaces `<NAME>`, `{{NAME}}`, `${NAME}` and `__NAME__`, by what each name mentions.
 fn fill(template: &str, server: &str, port: u64, database: u64) -> String {

@@ -1,19 +1,28 @@
 //! What a change does to what a Redis keeps: for the terminal, as a comment on a merge request, and for programs.
 
+mod overview;
+mod tables;
+
 use super::{
-    Style,
-    diagnostic::{self, references_to},
+    Style, diagnostic,
     json::{SCHEMA, exit, tool},
     rule_edits,
+    shared::{self, Numbers, Shared},
     style::{Paint, harmless, inert, plural},
 };
 use crate::verdicts::{
     Ending, Exit, Reported, Standing,
     change::{Change, Changes, Found, Turn},
-    survival::{Event, Fate},
+    finding::{Finding, Severity},
 };
 use serde_json::json;
-use std::{collections::BTreeSet, fmt::Write as _, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    path::PathBuf,
+};
+pub(super) use tables::turned;
+use tables::{Row, Table, breaks_many, is_unchanged, is_untested};
 
 /// By this line a comment is found again, so that the next run replaces it.
 const MARK: &str = "<!-- redis-conformance gate -->";
@@ -33,10 +42,12 @@ const LONGEST_HEADING: usize = 300;
 
 /// So many columns are for events; a longer list has a line of its own.
 const WIDEST: usize = 40;
+/// More entries of `accept` than this take one line each.
+const MOST_BLOCKS: usize = 2;
+/// A longer list of them would hide the result.
+const MOST_ENTRIES: usize = 8;
 /// So many rules are named of the findings that the base has too.
 const MOST_IDS: usize = 3;
-/// So many unchanged results are named.
-const MOST_NAMES: usize = 8;
 
 /// The two versions, and how a reader compares them again.
 #[derive(Clone, Debug, Default)]
@@ -55,80 +66,6 @@ pub struct Compared {
     pub changes: Changes,
 }
 
-/// `keeps all writes → LOSES writes`, or what it is beside its base.
-pub(super) fn turned(all: &Changes, change: &Change) -> String {
-    let is_failover = Event::from_words(&change.what).is_some_and(|event| event.traits().master.is_some());
-    let label = |found: Option<Found>| match found {
-        Some(Found::Fate(Fate::Waits)) if is_failover => "waits for its master, then keeps all writes".into(),
-        Some(found) => found.to_string(),
-        None => String::new(),
-    };
-    let (before, after) = (label(change.before), if all.is_blocked(change) { "BLOCKED".into() } else { label(change.after) });
-    match change.turn {
-        Turn::Unknown if change.is_loss() => "UNDECIDED".into(),
-        Turn::Accepted if change.is_loss() => "ACCEPTED".into(),
-        Turn::Gone if change.is_of_guarantee() => "NO LONGER TESTED".into(),
-        Turn::Accepted if change.is_of_guarantee() && change.after.is_none() => "ACCEPTED; no longer tested".into(),
-        Turn::Worse if change.is_of_guarantee() && change.before.is_none() => format!("{after} (new)"),
-        Turn::Worse if change.is_of_guarantee() && !change.fate_got_worse() => format!("{after} in a new way"),
-        Turn::Worse if change.after.is_none() => "no replica can take over any more".into(),
-        Turn::Worse if change.after == Some(Found::Fate(Fate::NotTried)) => "NEW ERROR".into(),
-        Turn::Accepted if change.after.is_none() => "ACCEPTED; no longer in the manifests".into(),
-        Turn::AsBad if change.fate_got_worse() => format!("{after}, depending on timing"),
-        Turn::Accepted => format!("ACCEPTED; {after}"),
-        Turn::Unknown if change.after == Some(Found::Fate(Fate::NeverStarts)) => "not tested: NEVER STARTS".into(),
-        Turn::Unknown if before == after && change.after != Some(Found::Fate(Fate::NotTried)) && !change.findings.is_empty() => {
-            "not tested".into()
-        }
-        Turn::Worse if !change.fate_got_worse() => format!("NEW ERROR; {after}"),
-        Turn::AsBad if !change.after.is_some_and(Found::is_bad) => "FAILS, as before".into(),
-        Turn::NewAndBad if !change.after.is_some_and(Found::is_bad) => "FAILS (new)".into(),
-        Turn::Gone => "no longer in the manifests; is its data still needed?".into(),
-        Turn::New | Turn::NewAndBad => format!("{after} (new)"),
-        Turn::AsBad => format!("{after}, as before"),
-        Turn::Unknown if change.before.is_none() => format!("{after} (new)"),
-        Turn::Same if !is_unchanged(all, change) => format!("{after}, as edited"),
-        Turn::Same => after,
-        Turn::Worse | Turn::Better | Turn::Unknown if before == after => after,
-        Turn::Worse | Turn::Better | Turn::Unknown => format!("{before} → {after}"),
-    }
-}
-
-/// A line of the report: events that one reason treats alike share it.
-struct Row {
-    what: String,
-    words: String,
-    why: String,
-    turn: Turn,
-    /// Positions among the findings that are shown. Empty if `why` says more.
-    findings: Vec<usize>,
-}
-
-/// The rows of a Redis or a document; `is_all` if it has no other rows.
-fn rows(all: &Changes, shown: &[usize], changes: &[&Change], is_all: bool) -> Vec<Row> {
-    let mut rows: Vec<Row> = Vec::new();
-    for change in changes {
-        let words = turned(all, change);
-        let mut findings: Vec<usize> = change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
-        let why = match change.turn {
-            Turn::Gone | Turn::Better => String::new(),
-            Turn::AsBad if findings.is_empty() && !change.findings.is_empty() => String::new(),
-            _ => all.worded(&change.system, &change.why.join("; ")),
-        };
-        findings.retain(|_| change.turn != Turn::Unknown || change.is_loss());
-        match rows.last_mut().filter(|row| (&row.words, &row.why, &row.findings) == (&words, &why, &findings)) {
-            Some(row) => row.what = format!("{}, {}", row.what, what(all, change)),
-            None => rows.push(Row { what: what(all, change), words, why, turn: change.turn, findings }),
-        }
-    }
-    if let ([row], [first, _, ..], true) = (rows.as_mut_slice(), changes, is_all)
-        && matches!(first.after.or(first.before), Some(Found::Fate(_)))
-    {
-        row.what = "every event".into();
-    }
-    rows
-}
-
 /// An edited Rule, a new one that is violated, and what neither side could test pass the gate without a green heading.
 fn is_green(changes: &Changes) -> bool {
     let needs_a_look = |change: &Change| match change.after {
@@ -137,28 +74,6 @@ fn is_green(changes: &Changes) -> bool {
         _ => false,
     };
     !changes.is_partial && changes.edited_rules().is_empty() && !changes.changes.iter().any(needs_a_look)
-}
-
-/// The lines for the results that did not change. Long lists are counted.
-fn unchanged(changes: &Changes, same: &[&Change]) -> Vec<String> {
-    let (untested, good): (Vec<&Change>, Vec<&Change>) = same.iter().copied().partition(|change| is_untested(change));
-    let mut lines = Vec::new();
-    for (label, all) in [("as good as before", good), ("not tested, as before", untested)] {
-        let Some(first) = all.first() else { continue };
-        let noun = if first.is_of_guarantee() { "guarantee" } else { "event" };
-        let names: Vec<String> = all.iter().map(|change| what(changes, change)).collect();
-        lines.push(format!("{label}: {}", if names.len() > MOST_NAMES { plural(names.len(), noun) } else { names.join(", ") }));
-    }
-    lines
-}
-
-/// Whether a result needs no row of its own. An edited Rule that holds may promise less than before.
-fn is_unchanged(changes: &Changes, change: &Change) -> bool {
-    change.turn == Turn::Same && !changes.edited_rules().contains(&change.subject.as_str())
-}
-
-fn is_untested(change: &Change) -> bool {
-    matches!(change.after, Some(Found::Standing(Standing::NotProven | Standing::Undecided | Standing::Broken)))
 }
 
 fn paint(turn: Turn) -> Paint {
@@ -170,33 +85,33 @@ fn paint(turn: Turn) -> Paint {
     }
 }
 
-/// The changes of each Redis and each document's promises, in order.
-fn subjects(changes: &Changes) -> Vec<(String, Vec<&Change>)> {
-    let mut all: Vec<(String, Vec<&Change>)> = Vec::new();
-    for change in &changes.changes {
-        // A promise has a line of its own beside the others of its document.
-        let name = match change.after.or(change.before) {
-            Some(Found::Standing(_)) => change.system.clone(),
-            _ if change.subject.is_empty() => format!("Redis in {}", change.system),
-            _ => format!("{} in {}", changes.worded(&change.system, &change.subject), change.system),
+/// The indices of the findings that reports for people show. Those of scenarios are left out where they repeat a cause.
+fn shown_findings(compared: &Compared) -> Vec<usize> {
+    let changes = &compared.changes;
+    let in_tables: BTreeSet<usize> = changes.changes.iter().flat_map(|change| change.findings.iter().copied()).collect();
+    let line = |finding: &Finding| finding.place.as_ref().map(|place| (place.file.clone(), place.line));
+
+    let mut shown: Vec<usize> = Vec::new();
+    for index in changes.findings_to_show(compared.strict) {
+        let Reported { finding, system, .. } = &changes.findings[index];
+        let mut guarantees = changes.changes.iter().filter(|change| change.system == *system && change.is_of_guarantee()).peekable();
+        let is_of_scenario = guarantees.peek().is_some() && !in_tables.contains(&index) && finding.accepted.is_none();
+        let mut earlier = shown.iter().map(|index| &changes.findings[*index].finding);
+        let is_repeated = if guarantees.any(|change| change.subject == finding.id) {
+            breaks_many(changes, system) && earlier.any(|other| other.severity == Severity::Error)
+        } else {
+            earlier.any(|other| other.id == finding.id && other.subject == finding.subject && line(other) == line(finding))
         };
-        match all.iter_mut().find(|(known, _)| *known == name) {
-            Some((_, changes)) => changes.push(change),
-            None => all.push((name, vec![change])),
+        if !(is_of_scenario && is_repeated) {
+            shown.push(index);
         }
     }
-    all
-}
-
-fn what(all: &Changes, change: &Change) -> String {
-    match change.after.or(change.before) {
-        Some(Found::Standing(_)) => format!("{} {}", change.subject, change.what),
-        _ => all.worded(&change.system, &change.what),
-    }
+    shown
 }
 
 /// The line that counts the findings which the base has too; `None` if all are shown.
-fn old_findings(changes: &Changes, shown: &[usize]) -> Option<String> {
+fn old_findings(Compared { changes, strict, .. }: &Compared) -> Option<String> {
+    let shown = changes.findings_to_show(*strict);
     let old = changes.findings.iter().enumerate().filter(|(index, _)| shown.binary_search(index).is_err());
     let ids: Vec<&str> = old.map(|(_, reported)| reported.finding.id.as_str()).collect();
     let (count, ids) = (ids.len(), ids.into_iter().collect::<BTreeSet<_>>());
@@ -205,28 +120,59 @@ fn old_findings(changes: &Changes, shown: &[usize]) -> Option<String> {
         .then(|| format!("As before the change: {} ({}). The JSON report has the details.", plural(count, "finding"), named.join(", ")))
 }
 
-/// The lines of the config file that let the change pass; `None` if it passes.
-fn accept_lines(compared: &Compared) -> Option<String> {
+/// The entries of `accept` that let the change pass.
+fn accept_entries(compared: &Compared) -> Vec<String> {
     let scalar = |text: &str| {
         let is_plain =
             text.starts_with(char::is_alphabetic) && text.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
         if is_plain { text.to_owned() } else { fenced(&json!(text).to_string()) }
     };
-    let entry = |(id, path): (&str, Option<&str>)| {
-        let path = path.map(|path| format!("    path: {}\n", scalar(path))).unwrap_or_default();
-        format!("  - finding: {}\n{path}    reason: say why this is safe\n", scalar(id))
-    };
-    let entries: String = compared.changes.to_accept(compared.strict).into_iter().map(entry).collect();
-    (!entries.is_empty()).then(|| format!("accept:\n{entries}"))
+
+    let all = compared.changes.to_accept(compared.strict);
+    let mut entries = Vec::new();
+    for (id, path) in &all {
+        let mut fields = vec![format!("finding: {}", scalar(id))];
+        fields.extend(path.map(|path| format!("path: {}", scalar(path))));
+        fields.push("reason: say why this is safe".into());
+        entries.push(if all.len() > MOST_BLOCKS { format!("{{{}}}", fields.join(", ")) } else { fields.join("\n    ") });
+    }
+    entries
+}
+
+fn accept_block(entries: &[String]) -> String {
+    format!("accept:\n  - {}\n", entries.join("\n  - "))
+}
+
+fn accept_text(compared: &Compared) -> String {
+    match accept_entries(compared) {
+        entries if entries.is_empty() => String::new(),
+        entries if entries.len() > MOST_ENTRIES => {
+            format!(
+                "\nIf this is intended, it takes {} entries under `accept:` in the config file. `--format markdown` lists them.\n",
+                entries.len()
+            )
+        }
+        entries => format!("\n{TO_ACCEPT}\n{}", accept_block(&entries)),
+    }
+}
+
+fn accept_markdown(compared: &Compared) -> String {
+    let entries = accept_entries(compared);
+    let block = format!("```yaml\n{}```", accept_block(&entries));
+    match entries.len() {
+        0 => String::new(),
+        1..=MOST_ENTRIES => format!("\n{TO_ACCEPT}\n\n{block}\n"),
+        _ => format!("\n<details><summary>{TO_ACCEPT}</summary>\n\n{block}\n\n</details>\n"),
+    }
 }
 
 /// The title of each finding, behind its number if the terminal shows it.
 pub(super) fn headlines(compared: &Compared) -> Vec<String> {
     let findings = &compared.changes.findings;
-    let shown = compared.changes.findings_to_show(compared.strict);
-    let numbers = super::shared::numbers(&shown.iter().map(|index| findings[*index].clone()).collect::<Vec<_>>());
+    let shown = shown_findings(compared);
+    let numbers = shared::numbers(&shown.iter().map(|index| findings[*index].clone()).collect::<Vec<_>>());
     let number = |index: usize| shown.binary_search(&index).ok().and_then(|position| numbers.get(&position));
-    findings.iter().enumerate().map(|(index, reported)| super::shared::headline(reported, number(index))).collect()
+    findings.iter().enumerate().map(|(index, reported)| shared::headline(reported, number(index))).collect()
 }
 
 /// For the terminal: what differs, and the verdict as the last line.
@@ -234,38 +180,37 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
     let mut out = String::new();
     let changes = &compared.changes;
     let Changes { changed, remarks, .. } = changes;
-    let shown = changes.findings_to_show(compared.strict);
+    let shown = shown_findings(compared);
     let findings: Vec<Reported> = shown.iter().map(|index| changes.findings[*index].clone()).collect();
-    let numbers = super::shared::numbers(&findings);
+    let numbers = shared::numbers(&findings);
     out.extend(changed.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, CHANGED))));
     out.extend(changed.iter().map(|line| format!("  {}\n", harmless(line))));
     out.extend(changes.rules.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, RULES))));
-    for rule in &changes.rules {
-        let _ = writeln!(out, "  {}", harmless(&rule_edits::heading(rule)));
-        out.extend(rule_edits::diff(rule).iter().map(|line| format!("    {}\n", harmless(line))));
+    for (heading, diff) in rule_edits::listed(&changes.rules) {
+        let _ = writeln!(out, "  {}", harmless(&heading));
+        out.extend(diff.iter().map(|line| format!("    {}\n", harmless(line))));
     }
-    for (name, all) in subjects(changes) {
-        let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&name)));
-        let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| is_unchanged(changes, change));
-        let rows = rows(changes, &shown, &differs, same.is_empty());
-        let width = rows.iter().map(|row| row.what.chars().count()).filter(|width| *width <= WIDEST).max().unwrap_or(0);
-        for row in rows {
+    for table in Table::all(changes, &shown, &numbers) {
+        let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&table.title())));
+        let width = table.rows.iter().map(|row| row.what.chars().count()).filter(|width| *width <= WIDEST).max().unwrap_or(0);
+        for row in table.rows {
             let why = match row.why.as_str() {
-                _ if !row.findings.is_empty() => format!(" {}", references_to(&row.findings, &numbers)),
                 "" => String::new(),
-                why => format!(": {why}"),
+                why if row.findings.is_empty() => format!(": {why}"),
+                references => format!(" {references}"),
             };
             let words = harmless(&format!("{}{why}", row.words)).replace('\n', "\n    ");
             // What is long has a line of its own.
             let gap = if row.what.chars().count() > width { "\n    " } else { "  " };
             let _ = writeln!(out, "  {:width$}{gap}{}", harmless(&row.what), style.paint(paint(row.turn), words));
         }
-        for line in unchanged(changes, &same) {
+        for line in table.unchanged {
             let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, harmless(&line)));
         }
     }
-    out.push_str(&diagnostic::all(&findings, style));
-    out.extend(old_findings(changes, &shown).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, harmless(&line)))));
+    out.push_str(&diagnostic::all(&without_repeated_excerpts(findings), style));
+    out.extend(old_findings(compared).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, harmless(&line)))));
+    out.extend(overview::coverage(changes).iter().map(|line| format!("\n{}\n", harmless(line))));
     let has_finding = |reason: &String| changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text));
     for reason in changes.undecided.iter().filter(|reason| !has_finding(reason)) {
         let _ = writeln!(out, "\n{} {}", style.paint(Paint::Odd, "not tested:"), harmless(reason));
@@ -276,12 +221,22 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
             let _ = writeln!(out, "  {}", harmless(remark).replace('\n', "\n    "));
         }
     }
-    out.extend(accept_lines(compared).map(|lines| format!("\n{TO_ACCEPT}\n{lines}")));
+    out.push_str(&accept_text(compared));
     let ending = changes.exit(compared.strict);
     let paint = super::terminal::paint_of(ending.exit, is_green(changes));
     let _ = writeln!(out, "\n{} compared with {}", harmless(&compared.head), harmless(&compared.base));
     let _ = writeln!(out, "{}", Ending { reason: harmless(&ending.reason), ..ending }.line(|words| style.paint(paint, words)));
     inert(&out)
+}
+
+fn without_repeated_excerpts(mut findings: Vec<Reported>) -> Vec<Reported> {
+    let mut quoted = BTreeSet::new();
+    for reported in findings.iter_mut().filter(|reported| reported.excerpt.is_some()) {
+        if !quoted.insert(reported.finding.place.as_ref().map(ToString::to_string)) {
+            reported.excerpt = None;
+        }
+    }
+    findings
 }
 
 /// For a comment on a merge request: one table of what differs.
@@ -293,48 +248,36 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         Exit::Violated => "❌",
         _ => "⚠️",
     };
-    let heading = Style::cut(ending.reason.lines().next().unwrap_or_default(), LONGEST_HEADING);
+    let heading = Style::cut(&overview::heading(changes, &ending), LONGEST_HEADING);
     let mut out = format!("{MARK}\n### {sign} Redis: {}\n", plain(&heading));
     let Changes { changed, remarks, .. } = changes;
     out.extend(changed.first().map(|_| format!("\n**{CHANGED}**\n\n")));
     out.extend(changed.iter().map(|line| format!("* {}\n", plain(line))));
     out.extend(changes.rules.first().map(|_| format!("\n**{RULES}**\n\n")));
-    for rule in &changes.rules {
-        let _ = writeln!(out, "* {}", plain(&rule_edits::heading(rule)));
-        let diff: Vec<String> = rule_edits::diff(rule).iter().map(|line| fenced(line)).collect();
+    for (heading, diff) in rule_edits::listed(&changes.rules) {
+        let _ = writeln!(out, "* {}", plain(&heading));
+        let diff: Vec<String> = diff.iter().map(|line| fenced(line)).collect();
         out.extend(diff.first().map(|_| format!("  ```diff\n  {}\n  ```\n", diff.join("\n  "))));
     }
     if changes.error.is_some() {
-        let _ = writeln!(out, "\nThe change was not tested: {}", plain(&ending.reason));
+        let extent = if changes.changes.is_empty() { "not tested" } else { "tested only in part" };
+        let _ = writeln!(out, "\nThe change was {extent}: {}", plain(&ending.reason));
     }
     for Reported { finding, .. } in &changes.findings {
         if let Some(reason) = &finding.accepted {
             let _ = writeln!(out, "\n**Accepted** for {}: {}, because: {}", plain(&finding.subject), plain(&finding.id), plain(reason));
         }
     }
-    let shown = changes.findings_to_show(compared.strict);
-    let differs: Vec<&Change> = changes.changes.iter().filter(|change| !is_unchanged(changes, change)).collect();
-    if !differs.is_empty() {
-        out.push_str("\n| Redis or document | | before → after | why |\n|---|---|---|---|\n");
-    }
-    for (name, all) in subjects(changes) {
-        let (same, differs): (Vec<&Change>, Vec<&Change>) = all.into_iter().partition(|change| is_unchanged(changes, change));
-        for (index, row) in rows(changes, &shown, &differs, same.is_empty()).into_iter().enumerate() {
-            let name = if index == 0 { plain(&name) } else { String::new() };
-            let words = plain(&row.words);
-            let words = if row.turn == Turn::Worse { format!("**{words}**") } else { words };
-            let _ = writeln!(out, "| {name} | {} | {words} | {} |", plain(&row.what), plain(&row.why));
-        }
-    }
+    let shown = shown_findings(compared);
+    let findings: Vec<Reported> = shown.iter().map(|index| changes.findings[*index].clone()).collect();
+    let numbers = shared::numbers(&findings);
+    out.push_str(&markdown_table(&Table::all(changes, &shown, &numbers), &findings, &numbers));
     if !shown.is_empty() {
         out.push_str("\n<details><summary>Findings and fixes</summary>\n\n");
-        let headlines = headlines(compared);
-        for &index in &shown {
-            let _ = writeln!(out, "* **{}**<br>{}", plain(&headlines[index]), plain(&changes.findings[index].finding.to_string()));
-        }
+        out.extend(shared::group(&findings).iter().zip(1..).map(|(fault, number)| markdown_finding(fault, number)));
         out.push_str("\n</details>\n");
     }
-    out.extend(old_findings(changes, &shown).map(|line| format!("\n{}\n", plain(&line))));
+    out.extend(old_findings(compared).map(|line| format!("\n{}\n", plain(&line))));
     let all_same = changes.changes.iter().filter(|change| is_unchanged(changes, change));
     let untested = all_same.clone().filter(|change| is_untested(change)).count();
     if untested > 0 {
@@ -344,6 +287,7 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     if same > 0 {
         let _ = writeln!(out, "\nAs good as before: {same} {}.", if same == 1 { "other result" } else { "other results" });
     }
+    out.extend(overview::coverage(changes).iter().map(|line| format!("\n{}\n", plain(line))));
     for reason in &changes.undecided {
         let _ = writeln!(out, "\nNot decided: {}", plain(reason));
     }
@@ -360,8 +304,10 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         out.push_str(if is_open { "\n\n</details>\n" } else { "\n" });
         out.push_str("\nThis comment is cut short. The log of the job has the whole report.\n");
     }
-    let lines = accept_lines(compared).filter(|lines| out.len() + lines.len() < LONGEST_COMMENT + LONGEST_ACCEPT);
-    out.extend(lines.map(|lines| format!("\n{TO_ACCEPT}\n\n```yaml\n{lines}```\n")));
+    let accept = accept_markdown(compared);
+    if out.len() + accept.len() < LONGEST_COMMENT + LONGEST_ACCEPT {
+        out.push_str(&accept);
+    }
     let _ = writeln!(
         out,
         "\n{} compared with {}. Try it yourself:\n\n```sh\n{}\n```",
@@ -372,10 +318,58 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     out
 }
 
+fn markdown_table(tables: &[Table], findings: &[Reported], numbers: &Numbers) -> String {
+    let mut out = String::new();
+    let mut named = BTreeSet::new();
+    for table in tables {
+        for (index, row) in table.rows.iter().enumerate() {
+            let name = if index == 0 { plain(&table.title()) } else { String::new() };
+            let words = plain(&row.words);
+            let words = if row.turn == Turn::Worse { format!("**{words}**") } else { words };
+            let why = reason_with_titles(row, findings, numbers, &mut named);
+            let _ = writeln!(out, "| {name} | {} | {words} | {} |", plain(&row.what), plain(&why));
+        }
+    }
+    if out.is_empty() { out } else { format!("\n| Redis or document | | before → after | why |\n|---|---|---|---|\n{out}") }
+}
+
+/// A finding has its title and location in its first row, and only its number once it is `named`.
+fn reason_with_titles(row: &Row, findings: &[Reported], numbers: &Numbers, named: &mut BTreeSet<usize>) -> String {
+    let by_number: BTreeMap<usize, &Reported> = row.findings.iter().map(|position| (numbers[position], &findings[*position])).collect();
+    let mut parts = Vec::new();
+    for (number, reported) in by_number {
+        if named.insert(number) {
+            let place = reported.finding.place.as_ref().map(|place| format!(" ({place})")).unwrap_or_default();
+            parts.push(shared::headline(reported, Some(&number)) + &place);
+        } else {
+            parts.push(diagnostic::references([number]));
+        }
+    }
+    if parts.is_empty() { row.why.clone() } else { parts.join(" ") }
+}
+
+fn markdown_finding(fault: &Shared<'_>, number: usize) -> String {
+    let mut finding = fault.first.finding.clone();
+    let values = finding.fix.as_mut().and_then(|fix| fix.values.take());
+    let mut out = format!("* **{}**<br>{}", plain(&shared::headline(fault.first, Some(&number))), plain(&finding.to_string()));
+
+    let others = fault.other_locations();
+    if !others.is_empty() {
+        let _ = write!(out, "<br>Also {}", plain(&others.join(", ")));
+    }
+    // YAML must keep its lines.
+    if let Some(values) = values {
+        let lines: Vec<String> = values.lines().map(fenced).collect();
+        let _ = write!(out, "\n  ```yaml\n  {}\n  ```", lines.join("\n  "));
+    }
+    out + "\n"
+}
+
 /// For programs.
 pub(super) fn json(compared: &Compared, _: &Style) -> String {
     let changes = &compared.changes;
     let Changes { changed, remarks, .. } = changes;
+    let shared_runs: Vec<_> = changes.shared.iter().map(|(system, others)| json!({ "system": system, "shared_by": others })).collect();
     let report = json!({
         "schema": SCHEMA,
         "tool": tool(crate::base::build::VERSION),
@@ -389,6 +383,8 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
         "findings": changes.findings,
         "undecided": changes.undecided,
         "remarks": remarks,
+        "not_run": changes.not_run,
+        "shared_runs": shared_runs,
     });
     format!("{report:#}\n")
 }
@@ -421,7 +417,6 @@ mod tests {
     use super::*;
     use crate::verdicts::{
         Outcome, ScenarioResult, Verdict,
-        finding::Severity,
         survival::{Event, Fate, Survival},
     };
 
@@ -540,7 +535,10 @@ violated (exit 1): worse than before: StatefulSet shop/redis
     #[test]
     fn in_a_comment_what_users_wrote_stays_text() {
         let text = markdown(&compared(), &Style::PLAIN);
-        assert!(text.starts_with(&format!("{MARK}\n### ❌ Redis: worse than before: StatefulSet shop/redis\n")), "{text}");
+        assert!(
+            text.starts_with(&format!("{MARK}\n### ❌ Redis: worse than before: StatefulSet shop/redis loses writes (pod deleted)\n")),
+            "{text}"
+        );
         assert!(text.contains("| StatefulSet shop/redis in k8s | pod deleted | **keeps all writes → LOSES writes** |"), "{text}");
         assert!(text.contains("* \\<b\\>@\u{2060}all\\</b\\> \\| \\[x\\](http:\u{2060}//a)\n"), "{text}");
     }

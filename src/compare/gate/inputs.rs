@@ -1,0 +1,87 @@
+//! The files that the scenarios of a system can read. An edit of one makes them run.
+
+use super::{digest::digest, set::Set, side::Side, version::Version};
+use crate::{
+    manifest::{home_under, inputs::files_below, is_manifest_name, meaning, neighbourhood, normal},
+    plan::spec::Property,
+    scenario::{case::Subject, monitoring::Dashboard},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+};
+
+/// The digest of each file, by its path from the top of the repository.
+pub(super) type Files = BTreeMap<PathBuf, String>;
+
+/// So many edited files are named.
+const MOST_NAMED: usize = 3;
+
+pub(super) fn files(subject: &Subject, version: &Version) -> Files {
+    let is_readable = |file: &PathBuf| file.is_file() && subject.options.trust.admits_path(file);
+    let mut files = Files::new();
+    for file in looked_up(subject, version).into_iter().filter(|file| version.trust.is_inside(file)).filter(is_readable) {
+        // In a runbook, a comment marks the block.
+        let content = if is_manifest_name(&file) { meaning(&file) } else { fs::read(&file).ok() };
+        files.insert(version.portable(&normal(&file)).to_owned(), digest(content));
+    }
+    for file in named(subject, version).into_iter().filter(is_readable) {
+        files.insert(version.portable(&normal(&file)).to_owned(), digest(fs::read(&file).ok()));
+    }
+    files
+}
+
+/// The files that a team's steps name, by themselves or by their folder.
+fn named(subject: &Subject, version: &Version) -> Vec<PathBuf> {
+    let name = &subject.system.name;
+    let folders = subject.config.named_folders(name).into_iter().filter(|folder| version.in_repository(folder).is_some());
+    let in_folders = folders.flat_map(|folder| files_below(&folder, version.root()));
+    subject.config.named_files(name).into_iter().chain(in_folders).collect()
+}
+
+/// The files that steps find by their position beside the manifests.
+fn looked_up(subject: &Subject, version: &Version) -> Vec<PathBuf> {
+    let system = &subject.system;
+    let tree = version.folder.join(&system.tree);
+    let folders = neighbourhood(&tree, version.root());
+    let scenarios = || system.documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios);
+    let has = |property| scenarios().any(|scenario| scenario.steps.have(property));
+
+    let mut files = Vec::new();
+    if has(Property::ReadsMonitoring) {
+        files.extend(Dashboard::file_near(&tree));
+    }
+
+    let built_in = subject.config.built_in(&system.name);
+    for name in built_in.into_iter().flat_map(|system| system.files) {
+        files.extend(folders.iter().map(|folder| folder.join(name)));
+    }
+
+    // A runbook may use any file of the tree. Built-in steps also read kustomizations, and overlays that they do not name.
+    let of_tree = || files_below(&home_under(&tree, version.root()), version.root());
+    if has(Property::RunsRunbook) {
+        files.extend(folders.first().map(|folder| folder.join("README.md")));
+        files.extend(of_tree());
+    } else if built_in.is_some() {
+        files.extend(of_tree().into_iter().filter(|file| file.extension().is_none_or(|extension| extension != "md")));
+    }
+    files
+}
+
+/// Names the edited files from which no object is made, such as a runbook.
+pub(super) fn describe_edits(set: &Set, sides: &[Side<'_>; 2]) -> Option<String> {
+    let [Some(old), Some(new)] = &set.states else { return None };
+    let is_rendered = |file: &PathBuf| sides.iter().flat_map(|side| side.inputs.values()).any(|inputs| inputs.files.contains(file));
+    let edited = old.files.keys().chain(new.files.keys()).filter(|file| old.files.get(*file) != new.files.get(*file));
+    let edited: BTreeSet<&PathBuf> = edited.filter(|file| !is_rendered(file)).collect();
+    if edited.is_empty() {
+        return None;
+    }
+
+    let mut names: Vec<String> = edited.iter().take(MOST_NAMED).map(|file| file.display().to_string()).collect();
+    if edited.len() > MOST_NAMED {
+        names.push(format!("and {} more", edited.len() - MOST_NAMED));
+    }
+    Some(format!("{}: edited, and read by its scenarios: {}", set.name, names.join(", ")))
+}

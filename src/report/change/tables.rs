@@ -1,0 +1,223 @@
+//! Arranges the results of a comparison, so that equal rows and equal tables stand once.
+
+use crate::{
+    report::{diagnostic::references_to, shared::Numbers, style::plural},
+    verdicts::{
+        Standing,
+        change::{Change, Changes, Found, Turn},
+        survival::{Event, Fate},
+    },
+};
+use std::path::Path;
+
+/// So many unchanged results are named.
+const MOST_NAMES: usize = 8;
+/// If more guarantees than this get worse, one edit is the likely cause, and only the first gives its reason.
+const MOST_REASONS: usize = 3;
+
+/// The guarantees of a system, or the events of each Redis that has these results.
+pub(super) struct Table {
+    owners: Vec<Owner>,
+    pub(super) rows: Vec<Row>,
+    /// The lines for the results that need no row.
+    pub(super) unchanged: Vec<String>,
+}
+
+#[derive(PartialEq)]
+struct Owner {
+    /// `None` for guarantees.
+    redis: Option<String>,
+    system: String,
+}
+
+/// Events or guarantees that one reason treats alike.
+pub(super) struct Row {
+    pub(super) what: String,
+    pub(super) words: String,
+    /// The numbers of its findings, such as `[1] [2]`, or else the reason itself.
+    pub(super) why: String,
+    pub(super) turn: Turn,
+    /// Positions among the findings that are shown.
+    pub(super) findings: Vec<usize>,
+}
+
+impl Table {
+    /// `shown` has the indices of the findings that the report shows, and `numbers` their numbers.
+    pub(super) fn all(changes: &Changes, shown: &[usize], numbers: &Numbers) -> Vec<Self> {
+        let mut tables: Vec<Self> = Vec::new();
+        for (owner, own) in by_owner(changes) {
+            let (same, differing): (Vec<&Change>, Vec<&Change>) = own.into_iter().partition(|change| is_unchanged(changes, change));
+            let mut rows = Vec::new();
+            for change in &differing {
+                add_row(&mut rows, Row::of(changes, change, shown, numbers), changes, change);
+            }
+            let is_one_result = owner.redis.is_some() && same.is_empty() && differing.len() > 1;
+            if is_one_result && let [row] = rows.as_mut_slice() {
+                row.what = "every event".into();
+            }
+
+            let table = Self { owners: vec![owner], rows, unchanged: unchanged(changes, &same) };
+            match tables.iter_mut().find(|known| known.reads_like(&table)) {
+                Some(known) => known.owners.extend(table.owners),
+                None => tables.push(table),
+            }
+        }
+        tables.sort_by_key(|table| (table.rows.is_empty(), table.owners[0].redis.is_some()));
+        tables
+    }
+
+    fn reads_like(&self, other: &Self) -> bool {
+        self.unchanged == other.unchanged && self.rows.iter().map(Row::cells).eq(other.rows.iter().map(Row::cells))
+    }
+
+    /// `Deployment shop/redis in k8s/{dev, prod}`.
+    pub(super) fn title(&self) -> String {
+        let mut parts = Vec::new();
+        for owners in self.owners.chunk_by(|one, next| one.redis == next.redis) {
+            let systems = folder_list(owners.iter().map(|owner| &owner.system));
+            parts.push(match &owners[0].redis {
+                Some(redis) => format!("{redis} in {systems}"),
+                None => systems,
+            });
+        }
+        parts.join("; ")
+    }
+}
+
+/// `k8s, k8s/overlays/{dev, test, prod}`: three or more paths in one folder name it once.
+pub(super) fn folder_list<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    let paths: Vec<&Path> = names.into_iter().map(Path::new).collect();
+    let mut parts = Vec::new();
+    for siblings in paths.chunk_by(|one, next| one.parent() == next.parent()) {
+        match siblings[0].parent() {
+            Some(folder) if siblings.len() > 2 && folder.file_name().is_some() => {
+                let names: Vec<_> = siblings.iter().map(|path| path.file_name().unwrap_or_default().to_string_lossy()).collect();
+                parts.push(format!("{}/{{{}}}", folder.display(), names.join(", ")));
+            }
+            _ => parts.extend(siblings.iter().map(|path| path.display().to_string())),
+        }
+    }
+    parts.join(", ")
+}
+
+impl Row {
+    fn of(all: &Changes, change: &Change, shown: &[usize], numbers: &Numbers) -> Self {
+        let mut findings: Vec<usize> = change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
+        if change.turn == Turn::Unknown && !change.is_loss() {
+            findings.clear();
+        }
+        let why = match change.turn {
+            _ if !findings.is_empty() => references_to(&findings, numbers),
+            Turn::Gone | Turn::Better => String::new(),
+            Turn::AsBad if !change.findings.is_empty() => String::new(),
+            _ => all.worded(&change.system, &change.why.join("; ")),
+        };
+        Self { what: what(all, change), words: turned(all, change), why, turn: change.turn, findings }
+    }
+
+    fn cells(&self) -> [&String; 3] {
+        [&self.what, &self.words, &self.why]
+    }
+}
+
+/// Whether the change breaks too many guarantees of a system to explain each.
+pub(super) fn breaks_many(changes: &Changes, system: &str) -> bool {
+    changes.turned(&[Turn::Worse]).filter(|change| change.system == system && change.is_of_guarantee()).count() > MOST_REASONS
+}
+
+fn add_row(rows: &mut Vec<Row>, mut row: Row, changes: &Changes, change: &Change) {
+    let position = |row: &Row| rows.iter().position(|known| known.words == row.words && known.why == row.why);
+    let is_further_reason = position(&row).is_none() && rows.iter().any(|known| known.words == row.words);
+    if change.is_of_guarantee() && is_further_reason && breaks_many(changes, &change.system) {
+        row = Row { what: change.subject.clone(), why: "`--guarantee ID` shows why".into(), findings: Vec::new(), ..row };
+    }
+
+    match position(&row) {
+        Some(index) if change.is_of_guarantee() => rows[index].what += &format!("; {}", change.subject),
+        Some(index) => rows[index].what += &format!(", {}", row.what),
+        None => rows.push(row),
+    }
+}
+
+fn by_owner(changes: &Changes) -> Vec<(Owner, Vec<&Change>)> {
+    let mut all: Vec<(Owner, Vec<&Change>)> = Vec::new();
+    for change in &changes.changes {
+        let redis = match change.subject.as_str() {
+            _ if change.is_of_guarantee() => None,
+            "" => Some("Redis".to_owned()),
+            subject => Some(changes.worded(&change.system, subject)),
+        };
+        let owner = Owner { redis, system: change.system.clone() };
+        match all.iter_mut().find(|(known, _)| *known == owner) {
+            Some((_, own)) => own.push(change),
+            None => all.push((owner, vec![change])),
+        }
+    }
+    all
+}
+
+/// An event, or the id and the sentence of a guarantee.
+pub(super) fn what(all: &Changes, change: &Change) -> String {
+    if change.is_of_guarantee() { format!("{} {}", change.subject, change.what) } else { all.worded(&change.system, &change.what) }
+}
+
+/// `keeps all writes → LOSES writes`, or what it is beside its base.
+pub(in crate::report) fn turned(all: &Changes, change: &Change) -> String {
+    let is_failover = Event::from_words(&change.what).is_some_and(|event| event.traits().master.is_some());
+    let label = |found: Option<Found>| match found {
+        Some(Found::Fate(Fate::Waits)) if is_failover => "waits for its master, then keeps all writes".into(),
+        Some(found) => found.to_string(),
+        None => String::new(),
+    };
+    let (before, after) = (label(change.before), if all.is_blocked(change) { "BLOCKED".into() } else { label(change.after) });
+    match change.turn {
+        Turn::Unknown if change.is_loss() => "UNDECIDED".into(),
+        Turn::Accepted if change.is_loss() => "ACCEPTED".into(),
+        Turn::Gone if change.is_of_guarantee() => "NO LONGER TESTED".into(),
+        Turn::Accepted if change.is_of_guarantee() && change.after.is_none() => "ACCEPTED; no longer tested".into(),
+        Turn::Worse if change.is_of_guarantee() && change.before.is_none() => format!("{after} (new)"),
+        Turn::Worse if change.is_of_guarantee() && !change.fate_got_worse() => format!("{after} in a new way"),
+        Turn::Worse if change.after.is_none() => "no replica can take over any more".into(),
+        Turn::Worse if change.after == Some(Found::Fate(Fate::NotTried)) => "NEW ERROR".into(),
+        Turn::Accepted if change.after.is_none() => "ACCEPTED; no longer in the manifests".into(),
+        Turn::AsBad if change.fate_got_worse() => format!("{after}, depending on timing"),
+        Turn::Accepted => format!("ACCEPTED; {after}"),
+        Turn::Unknown if change.after == Some(Found::Fate(Fate::NeverStarts)) => "not tested: NEVER STARTS".into(),
+        Turn::Unknown if before == after && change.after != Some(Found::Fate(Fate::NotTried)) && !change.findings.is_empty() => {
+            "not tested".into()
+        }
+        Turn::Worse if !change.fate_got_worse() => format!("{after}, with a NEW ERROR"),
+        Turn::AsBad if !change.after.is_some_and(Found::is_bad) => "FAILS, as before".into(),
+        Turn::NewAndBad if !change.after.is_some_and(Found::is_bad) => "FAILS (new)".into(),
+        Turn::Gone => "no longer in the manifests; is its data still needed?".into(),
+        Turn::New | Turn::NewAndBad => format!("{after} (new)"),
+        Turn::AsBad => format!("{after}, as before"),
+        Turn::Unknown if change.before.is_none() => format!("{after} (new)"),
+        Turn::Same if !is_unchanged(all, change) => format!("{after}, as edited"),
+        Turn::Same => after,
+        Turn::Worse | Turn::Better | Turn::Unknown if before == after => after,
+        Turn::Worse | Turn::Better | Turn::Unknown => format!("{before} → {after}"),
+    }
+}
+
+/// The lines for the results that did not change. Long lists are counted.
+fn unchanged(changes: &Changes, same: &[&Change]) -> Vec<String> {
+    let (untested, good): (Vec<&Change>, Vec<&Change>) = same.iter().copied().partition(|change| is_untested(change));
+    let mut lines = Vec::new();
+    for (label, all) in [("as good as before", good), ("not tested, as before", untested)] {
+        let Some(first) = all.first() else { continue };
+        let noun = if first.is_of_guarantee() { "guarantee" } else { "event" };
+        let names: Vec<String> = all.iter().map(|change| what(changes, change)).collect();
+        lines.push(format!("{label}: {}", if names.len() > MOST_NAMES { plural(names.len(), noun) } else { names.join(", ") }));
+    }
+    lines
+}
+
+/// Whether a result needs no row of its own. An edited Rule that holds may promise less than before.
+pub(super) fn is_unchanged(changes: &Changes, change: &Change) -> bool {
+    change.turn == Turn::Same && !changes.edited_rules().contains(&change.subject.as_str())
+}
+
+pub(super) fn is_untested(change: &Change) -> bool {
+    matches!(change.after, Some(Found::Standing(Standing::NotProven | Standing::Undecided | Standing::Broken)))
+}

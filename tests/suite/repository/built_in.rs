@@ -1,0 +1,96 @@
+//! A repository whose config file gives its manifests to a built-in system.
+
+use super::{Answer, Repository};
+use rstest::rstest;
+
+const NODE_PORT: &str = "sed -i s/ClusterIP/NodePort/ base/redis/service.yaml";
+const EMPTY_DIR: &str = "sed -i '/persistentVolumeClaim:/{N;s/persistentVolumeClaim:.*/emptyDir: {}/}' base/redis-service.yaml";
+const LATE_ALERT: &str = "sed -i '0,/for: 5m/s//for: 50m/' base/monitoring/rules.yaml";
+const NO_OVERLAYS: &str = "rm -r overlays";
+
+/// Commits a copy of the examples after the edit `base`, and then the `change`. Both run in the folder of the manifests.
+fn repository(system: &str, base: &str, change: &str) -> Repository {
+    let repository = Repository::of(&[("redis-conformance.yaml", &format!("systems:\n  {system}: {{manifests: k8s/{system}}}\n"))]);
+    repository.shell(&format!("mkdir k8s && cp -R '{}/k8s/{system}' k8s", env!("CARGO_MANIFEST_DIR"))).passes();
+    for edit in [base, change] {
+        repository.shell(&format!("set -e; cd k8s/{system}\n{edit}")).passes();
+        repository.commit();
+    }
+    repository
+}
+
+fn gate(system: &str, base: &str, change: &str, arguments: &str) -> Answer {
+    repository(system, base, change).run(&format!("gate --base HEAD~ {arguments}"))
+}
+
+#[rstest]
+#[case("verify")]
+#[case("verify agentsmith")]
+#[case("demo")]
+#[case("mutate")]
+#[case("gate --base HEAD~")]
+fn each_command_takes_the_manifests_of_the_config_file(#[case] command: &str) {
+    repository("agentsmith", "", NODE_PORT).run(&format!("{command} --guarantee BUS-9")).is(1, &["BUS-9", "NodePort"]);
+}
+
+#[test]
+fn any_other_system_needs_features() {
+    let repository = Repository::of(&[("redis-conformance.yaml", "systems:\n  shop: {manifests: .}\n")]);
+    repository.run("verify").is(2, &["redis-conformance.yaml:2", "missing field `features` in systems.shop", "mcp"]);
+}
+
+#[rstest]
+#[case::by_name("agentsmith", 2, "`systems: {agentsmith: {manifests: k8s/agentsmith}}`")]
+#[case::by_id("--guarantee BUS-9", 2, "examples of agentsmith with themselves")]
+#[case::with_the_flag("agentsmith --manifests k8s/agentsmith --guarantee BUS-9", 1, "worse than before: BUS-9")]
+fn the_examples_are_never_compared_with_themselves(#[case] arguments: &str, #[case] exit: i32, #[case] words: &str) {
+    gate("agentsmith", "rm ../../redis-conformance.yaml", NODE_PORT, arguments).is(exit, &[words]);
+}
+
+#[test]
+fn a_change_cannot_take_the_system_out_of_the_config_file() {
+    gate("agentsmith", "", "echo {} >../../redis-conformance.yaml", "--guarantee BUS-9").is(4, &["BUS-9 is removed"]);
+}
+
+#[test]
+fn fail_fast_ends_at_the_first_guarantee_and_names_the_rest() {
+    let repository = repository("mcp", NO_OVERLAYS, EMPTY_DIR);
+    let answer = repository.run("gate --base HEAD~ --fail-fast --report markdown=comment.md");
+    answer.is(1, &["worse than before: MCP-P2\n", "Not run, because of --fail-fast", "MCP-P5", "the events (default"]);
+    assert!(answer.stdout.lines().count() <= 40, "{}", answer.stdout);
+    repository.shell("grep '^###' comment.md").is(0, &["MCP-P2 Redis mounts the claim"]);
+}
+
+#[test]
+fn a_file_above_the_manifests_counts_if_a_scenario_reads_it() {
+    let base = "rm -r overlays; mv REDIS_DATABASE_PATTERN.md ..";
+    let answer = gate("mcp", base, "sed -i s/8001/8009/ ../REDIS_DATABASE_PATTERN.md", "--guarantee MCP-P9");
+    answer.is(1, &["read by its scenarios: k8s/REDIS_DATABASE_PATTERN.md", "worse than before: MCP-P9"]);
+}
+
+#[rstest]
+#[case::an_alert("aikernel", LATE_ALERT, "--fail-fast", 1, "worse than before: HA-17")]
+#[case::an_edited_runbook("mcp", "sed -i '/# runbook: restore/a exit 0' README.md", "--guarantee MCP-P14", 4, "--trust-change")]
+#[case::a_trusted_runbook("mcp", "sed -i '/# runbook: restore/a exit 0' README.md", "--guarantee MCP-P14 --trust-change", 1, "MCP-P14")]
+#[case::a_runbook_without_its_mark("mcp", "sed -i '/# runbook: restore/d' README.md", "--guarantee MCP-P14", 4, "MCP-P14 is edited")]
+#[case::a_runbook_that_edits_a_copy("mcp", "sed -i s/100m/150m/ base/redis-service.yaml", "--guarantee MCP-P11", 0, "as good as before")]
+#[ignore = "slow: runs scenarios on both sides of each change"]
+fn all_that_a_scenario_reads_counts(
+    #[case] system: &str,
+    #[case] change: &str,
+    #[case] flags: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    gate(system, "", change, flags).is(exit, &[words]);
+}
+
+#[rstest]
+#[case::its_subject(LATE_ALERT, 4, "no promtool in PATH")]
+#[case::something_else("sed -i s/250m/300m/ base/statefulset.yaml", 0, "not tested, as before: HA-17")]
+#[ignore = "slow: starts a Sentinel set on both sides of each change"]
+fn without_promtool_only_an_edit_of_the_monitoring_is_stopped(#[case] change: &str, #[case] exit: i32, #[case] words: &str) {
+    let repository = repository("aikernel", NO_OVERLAYS, change);
+    let tools = "mkdir ../bin; cp -ns /usr/local/bin/* ../bin; cp -ns /usr/bin/* ../bin; rm ../bin/promtool";
+    repository.shell(&format!("{tools}; PATH=$PWD/../bin $PROGRAM gate --base HEAD~ --guarantee HA-17")).is(exit, &[words]);
+}
