@@ -20,7 +20,8 @@ RUN CGO_ENABLED=0 go install helm.sh/helm/v4/cmd/helm@v4.2.0
 FROM debian:trixie-slim
 RUN apt-get update -q \
  && apt-get install -q -y --no-install-recommends \
-      busybox-static ca-certificates docker-cli docker-compose git kubectl nftables openssl postgresql prometheus prometheus-redis-exporter redis-server uidmap \
+      busybox-static ca-certificates curl docker-cli docker-compose git jq kubectl nftables openssl \
+      postgresql prometheus prometheus-redis-exporter redis-server uidmap \
  && git config --system safe.directory /work \
  && rm -rf /var/lib/apt/lists/*
 COPY --from=helm /go/bin/helm /usr/local/bin/

@@ -9,7 +9,7 @@ inputs:
     description: Revision to compare with.
     default: ${{ github.base_ref && format('origin/{0}', github.base_ref) || github.event.before }}
   arguments:
-    description: Further arguments of `redis-conformance gate`, such as --strict, separated by spaces.
+    description: Further arguments of `redis-conformance gate`, such as --fail-fast or --strict, separated by spaces.
     default: ""
   comment:
     description: "`true` keeps one comment on the pull request up to date. The job then needs the permission pull-requests: write."
