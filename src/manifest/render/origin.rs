@@ -5,7 +5,11 @@ use crate::{
     base::root::{Root, Under as _},
     manifest::{
         ManifestError, Object, Place,
-        object::{files, json::text, pointer, yaml},
+        object::{
+            files,
+            json::{map, text},
+            pointer, yaml,
+        },
     },
 };
 use serde_json::Value;
@@ -82,6 +86,7 @@ impl Origins {
             (None, _, Some(configured_in)) => self.place_from_generator(object, configured_in, text(&origin, "/configuredBy/kind")),
             (None, _, None) => {}
         }
+        self.place_merged_entries(object);
     }
 
     fn place_from_source(&mut self, object: &mut Object, path: &str) {
@@ -115,33 +120,92 @@ impl Origins {
         let written = &kustomization.object;
         let field = if by.starts_with("Secret") { "/secretGenerator" } else { "/configMapGenerator" };
         let named = |entry: &Value| entry["name"].as_str().filter(|name| object.name().contains(name)).map(str::len);
-        let Some((at, entry)) = written.items_at(field).filter(|(_, entry)| named(entry).is_some()).max_by_key(|(_, entry)| named(entry))
+        let Some((at, _)) = written.items_at(field).filter(|(_, entry)| named(entry).is_some()).max_by_key(|(_, entry)| named(entry))
         else {
             return;
         };
         object.place = written.place_of(&at);
         object.places.insert("/metadata/name".to_owned(), written.place_of(&format!("{at}/name")));
-        let words = |field: &str| written.items_at(&format!("{at}/{field}")).filter_map(|(at, word)| Some((at, word.as_str()?)));
-        for (at, word) in words("literals") {
-            let key = word.split_once('=').map_or(word, |(key, _)| key);
-            object.places.insert(pointer::join("/data", key), written.place_of(&at));
+        for entry in self.generated_entries(written, &at, folder) {
+            object.places.insert(pointer::join("/data", &entry.key), entry.place);
         }
-        for (_, word) in words("files") {
-            let (key, way) = word.split_once('=').unwrap_or((word.rsplit('/').next().unwrap_or(word), word));
-            let path = files::normal(&folder.join(way));
-            object.places.insert(pointer::join("/data", key), Place::of_file(self.naming.name(&path)));
-        }
-        for way in words("envs").map(|(_, word)| word).chain(entry["env"].as_str()) {
-            let path = files::normal(&folder.join(way));
-            let text = files::read_text(&path, Root::CURRENT).unwrap_or_default();
-            for (line, number) in text.lines().zip(1..) {
-                if let Some((key, _)) = line.split_once('=') {
-                    let place = Place { line: number, column: 1, ..Place::of_file(self.naming.name(&path)) };
-                    object.places.insert(pointer::join("/data", key.trim()), place);
-                }
+        self.place_patched_entries(object);
+    }
+
+    /// A patch may replace an entry of a generated object.
+    fn place_patched_entries(&self, object: &mut Object) {
+        let patches = self.patches.iter().filter(|patch| patch.may_touch(object.kind(), object.name())).map(|patch| &patch.object);
+        let (operations, layers): (Vec<&Object>, Vec<&Object>) = patches.partition(|patch| patch.json.is_array());
+        let finder = Finder { layers, operations, kustomizations: &[] };
+        for (key, value) in map(&object.json, "/data") {
+            let at = pointer::join("/data", key);
+            let partial = finder.layers.iter().find(|patch| patch.at(&at) == Some(value));
+            if let Some(place) = partial.map(|patch| patch.place_of(&at)).or_else(|| finder.by_operation(value, &at)) {
+                object.places.insert(at, place);
             }
         }
     }
+
+    /// After `behavior: merge`, kustomize still names the base as the origin. An entry belongs to the outermost generator with its value.
+    fn place_merged_entries(&self, object: &mut Object) {
+        let field = match object.kind() {
+            "ConfigMap" => "/configMapGenerator",
+            "Secret" => "/secretGenerator",
+            _ => return,
+        };
+
+        let mut merged = Vec::new();
+        for Kustomization { folder, object: written, root } in self.kustomizations.iter().rev() {
+            for (at, generator) in written.items_at(field) {
+                let is_for_it = generator["behavior"].is_string() && object.name().contains(text(generator, "/name"));
+                if is_for_it && let Ok(folder) = folder.under(root).canonicalize() {
+                    merged.extend(self.generated_entries(written, &at, &folder));
+                }
+            }
+        }
+
+        for GeneratedEntry { key, value, place } in merged {
+            if object.entries().get(&key).is_some_and(|(own, _)| *own == value) {
+                object.places.insert(pointer::join("/data", &key), place);
+            }
+        }
+    }
+
+    /// What the generator at this pointer of a kustomization takes from literals, files and env files.
+    fn generated_entries(&self, written: &Object, at: &str, folder: &Path) -> Vec<GeneratedEntry> {
+        let words = |field: &str| written.items_at(&format!("{at}/{field}")).filter_map(|(at, word)| Some((at, word.as_str()?)));
+        let mut all = Vec::new();
+        for (at, word) in words("literals") {
+            let (key, value) = word.split_once('=').unwrap_or((word, ""));
+            let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+            all.push(GeneratedEntry { key: key.into(), value: unquoted.unwrap_or(value).into(), place: written.place_of(&at) });
+        }
+
+        for (_, word) in words("files") {
+            let (key, way) = word.split_once('=').unwrap_or((word.rsplit('/').next().unwrap_or(word), word));
+            let path = files::normal(&folder.join(way));
+            let value = files::read_text(&path, Root::CURRENT).unwrap_or_default();
+            all.push(GeneratedEntry { key: key.into(), value, place: Place::of_file(self.naming.name(&path)) });
+        }
+
+        for way in words("envs").map(|(_, word)| word).chain(written.str_at(&format!("{at}/env"))) {
+            let path = files::normal(&folder.join(way));
+            let text = files::read_text(&path, Root::CURRENT).unwrap_or_default();
+            for (line, number) in text.lines().zip(1..) {
+                if let Some((key, value)) = line.split_once('=') {
+                    let place = Place { line: number, column: 1, ..Place::of_file(self.naming.name(&path)) };
+                    all.push(GeneratedEntry { key: key.trim().into(), value: value.into(), place });
+                }
+            }
+        }
+        all
+    }
+}
+
+struct GeneratedEntry {
+    key: String,
+    value: String,
+    place: Place,
 }
 
 /// The document that the object was made from: of the same kind and name, else of the most similar name.

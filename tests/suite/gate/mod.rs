@@ -9,6 +9,7 @@ mod layers;
 mod provides;
 mod pruned;
 mod reports;
+mod summary;
 mod trust;
 mod upgrade;
 mod uses;

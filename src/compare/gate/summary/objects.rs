@@ -1,0 +1,240 @@
+//! Describes the edits between two sets of objects, without secrets and without what a tool derives from an edit.
+
+use super::{fields::Field, text};
+use crate::{
+    base::redact::{Redactor, is_switch, names::resembles},
+    manifest::{Index, ManifestSet, Object, ObjectKey, Place, compose::CONTAINER_LAYER},
+};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The ten characters of kustomize's suffix are among these.
+const HASH_LETTERS: &str = "2456789bcdfghkmt";
+/// A part of a pointer, and the field of a Compose service that it comes from. The first match counts.
+const COMPOSE_FIELDS: [(&str, &str); 14] = [
+    ("/initContainers", "volumes"),
+    ("/volume", "volumes"),
+    ("/readinessProbe", "healthcheck"),
+    ("/env", "environment"),
+    ("/ports", "ports"),
+    ("/resources", "memory limit"),
+    ("/securityContext", "user"),
+    ("/workingDir", "working_dir"),
+    ("/terminationGracePeriodSeconds", "stop_grace_period"),
+    ("/replicas", "replicas"),
+    ("compose-build", "build"),
+    ("/image", "image"),
+    ("/args", "command"),
+    ("/command", "entrypoint"),
+];
+
+#[derive(Default)]
+pub(super) struct ObjectEdit {
+    pub(super) subject: String,
+    /// What follows the subject: `: replicas: 1 → 2`.
+    pub(super) text: String,
+    /// The kind of the object and where it is written. Overlays may give it other names.
+    pub(super) origin: Option<(String, Place)>,
+    /// Of the field, in each version that has it.
+    pub(super) places: [Option<Place>; 2],
+}
+
+impl ObjectEdit {
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        let has_same_origin = self.origin.is_some() && self.origin == other.origin;
+        self.text == other.text && (self.subject == other.subject || has_same_origin)
+    }
+}
+
+/// Those of the `redis` workloads come first, labels and annotations last.
+pub(super) fn edits(old: ManifestSet, new: ManifestSet, redis: &BTreeSet<String>, redactor: &Redactor) -> Vec<ObjectEdit> {
+    let is_of_compose = new.objects.iter().any(Object::is_of_compose);
+    let sets = [old, new].map(without_name_hashes);
+    let indexes = sets.each_ref().map(Index::of);
+    let mut keys: BTreeSet<ObjectKey> = sets.iter().flat_map(|set| &set.objects).map(Object::key).collect();
+    keys.retain(|key| indexes[0].get(key).map(|old| &old.json) != indexes[1].get(key).map(|new| &new.json));
+    let explains_checksums = keys.iter().any(|key| holds_entries(&key.kind));
+
+    let mut ranked = Vec::new();
+    for key in &keys {
+        let objects = indexes.each_ref().map(|index| index.get(key));
+        let Some(object) = objects[1].or(objects[0]) else { continue };
+        let Some(subject) = subject(object, is_of_compose) else { continue };
+        for field in written_fields(objects, explains_checksums) {
+            let rank = (field.pointers[1].contains("/metadata/"), !redis.contains(&key.to_string()));
+            for text in describe(object, &field, is_of_compose, redactor) {
+                let places = [0, 1].map(|side| field.values[side].and(objects[side]).map(|one| one.place_of(&field.pointers[side])));
+                let origin = Some((key.kind.clone(), object.place.clone()));
+                ranked.push((rank, ObjectEdit { subject: subject.clone(), text, origin, places }));
+            }
+        }
+    }
+
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, edit)| edit).collect()
+}
+
+fn holds_entries(kind: &str) -> bool {
+    matches!(kind, "ConfigMap" | "Secret")
+}
+
+/// Gives generated ConfigMaps and Secrets, and the references to them, the names that their authors wrote.
+fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
+    let mut taken: BTreeSet<ObjectKey> = set.objects.iter().map(Object::key).collect();
+    let mut names = BTreeMap::new();
+    for object in set.objects.iter().filter(|object| holds_entries(object.kind())) {
+        let Some((stem, suffix)) = object.name().rsplit_once('-') else { continue };
+        let is_hash = suffix.len() == 10 && suffix.chars().all(|letter| HASH_LETTERS.contains(letter));
+        if is_hash && taken.insert(ObjectKey { name: stem.to_owned(), ..object.key() }) {
+            names.insert(object.name().to_owned(), stem.to_owned());
+        }
+    }
+
+    let mut open: Vec<&mut Value> = set.objects.iter_mut().map(|object| &mut object.json).collect();
+    while let Some(value) = open.pop() {
+        match value {
+            Value::String(name) if names.contains_key(name) => *name = names[name].clone(),
+            Value::Array(items) => open.extend(items),
+            Value::Object(fields) => open.extend(fields.values_mut()),
+            _ => {}
+        }
+    }
+    set
+}
+
+/// `None` for an object that stands for nothing in a Compose file.
+fn subject(object: &Object, is_of_compose: bool) -> Option<String> {
+    match object.kind() {
+        _ if !is_of_compose || object.is_of_compose() => Some(object.subject()),
+        "PersistentVolumeClaim" => Some(format!("volume {}", object.written_name())),
+        "ConfigMap" | "Secret" => Some("a mounted file".into()),
+        _ => None,
+    }
+}
+
+/// The differences that an author made. An object that only one version has is one field without a path.
+fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Vec<Field<'_>> {
+    let mut fields = match objects {
+        [Some(old), Some(new)] => Field::differing(&old.json, &new.json),
+        // The folder of a namespace is not always rendered.
+        [Some(only), None] | [None, Some(only)] if only.kind() == "Namespace" => Vec::new(),
+        _ => vec![Field { values: objects.map(|object| Some(&object?.json)), ..Field::default() }],
+    };
+
+    // The volume that an image declares is in no file.
+    fields.retain(|field| !field.values.into_iter().flatten().any(|value| value == CONTAINER_LAYER));
+    if explains_checksums {
+        fields.retain(|field| !field.path.contains("annotations.checksum") || field.values.contains(&None));
+    }
+    fields
+}
+
+fn describe(object: &Object, field: &Field<'_>, is_of_compose: bool, redactor: &Redactor) -> Vec<String> {
+    let verb = match field.values {
+        [None, _] => "is added",
+        [_, None] => "is removed",
+        _ => "differs",
+    };
+    if field.path.is_empty() {
+        return vec![format!(" {verb}")];
+    }
+
+    let at = &field.pointers[1];
+    let of_compose = COMPOSE_FIELDS.iter().find(|(part, _)| object.is_of_compose() && at.contains(*part)).map(|(_, name)| *name);
+    let name = match of_compose {
+        Some(name @ ("image" | "command" | "entrypoint")) => name.to_owned(),
+        Some(name) => return vec![format!(": {name} changed")],
+        None if is_of_compose && !at.starts_with("/data/") => return vec![" is changed".into()],
+        None => redactor.text(short_path(&field.path)),
+    };
+
+    let edits = match (field.replaced_block(), field.values.map(|value| words(value?))) {
+        (Some([old, new]), _) => vec![format!("{old} → {new}")],
+        (_, [Some(old), Some(new)]) if !may_be_secret(object, field) => text::edits(&redactor.source(&old), &redactor.source(&new)),
+        _ => Vec::new(),
+    };
+    if edits.is_empty() {
+        return vec![format!(": {name} {verb}")];
+    }
+    edits.iter().map(|edit| format!(": {name}: {edit}")).collect()
+}
+
+fn short_path(path: &str) -> &str {
+    let prefixes = ["spec.jobTemplate.spec.template.spec.", "spec.template.spec.", "spec.", "data."];
+    prefixes.iter().find_map(|prefix| path.strip_prefix(prefix)).unwrap_or(path)
+}
+
+fn may_be_secret(object: &Object, field: &Field<'_>) -> bool {
+    let at = &field.pointers[1];
+    let is_opaque = at.contains("/annotations") || at.starts_with("/binaryData");
+    if object.kind().contains("Secret") || is_opaque || resembles(field.name) {
+        return true;
+    }
+
+    // Any variable may hold a secret, whatever its name is.
+    at.contains("/env") && !field.values.into_iter().flatten().filter_map(words).all(|value| is_switch(&value) || is_amount(&value))
+}
+
+/// `3`, `200h` or `64mb`.
+fn is_amount(text: &str) -> bool {
+    let number = text.trim_end_matches(char::is_alphabetic);
+    number.len() <= 6 && number.parse::<u32>().is_ok() && text.len() <= number.len() + 2
+}
+
+/// A scalar, or a list of them.
+fn words(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) if !text.is_empty() => Some(text.clone()),
+        Value::Array(items) => Some(items.iter().map(words).collect::<Option<Vec<_>>>()?.join(" ")),
+        Value::Object(_) => None,
+        scalar => Some(scalar.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: 'redis:7',
+        args: [--appendonly, 'yes', --requirepass, first-Word7], env: [{name: A, value: plain}, {name: TTL, value: 24h},
+        {name: DB_PASS, value: '4711'}]}], volumes: [{name: a, emptyDir: {}}]}}";
+
+    fn differences(old: &ManifestSet, new: &ManifestSet, redactor: &Redactor) -> Vec<String> {
+        edits(old.clone(), new.clone(), &BTreeSet::new(), redactor).into_iter().map(|edit| edit.subject + &edit.text).collect()
+    }
+
+    #[rstest::rstest]
+    #[case("24h", "200h", "containers[a].env[TTL].value: 24h → 200h")]
+    #[case("4711", "4712", "containers[a].env[DB_PASS].value differs")]
+    #[case("env: [", "env: [{name: B, value: b}, ", "containers[a].env[B] is added")]
+    #[case("emptyDir: {}", "hostPath: {path: /a}", "volumes[a]: emptyDir → hostPath")]
+    #[case("'yes'", "'no'", "containers[a].args: --appendonly yes → no")]
+    #[case("'yes'", "'yes', --save, ''", "containers[a].args: nothing → --save \"\"")]
+    #[case("first-Word7", "other-Word8", "containers[a].args differs")]
+    #[case("plain", "other", "containers[a].env[A].value differs")]
+    #[case(", emptyDir: {}", "", "volumes[a].emptyDir is removed")]
+    fn a_difference_is_one_line_without_secrets(#[case] from: &str, #[case] to: &str, #[case] line: &str) {
+        let [old, new] = [POD, &POD.replace(from, to)].map(|text| ManifestSet::parse(text, "a.yaml").expect("a set"));
+        let redactor = Redactor::default();
+        old.teach_secrets(&redactor);
+        new.teach_secrets(&redactor);
+        assert_eq!(differences(&old, &new, &redactor), [format!("Pod default/a: {line}")]);
+    }
+
+    #[rstest::rstest]
+    #[case("volumes: ['kept:/data']", "service kv: volumes changed")]
+    #[case("healthcheck: {test: [CMD, redis-cli, ping]}", "service kv: healthcheck changed")]
+    #[case("stop_grace_period: 20s", "service kv: stop_grace_period changed")]
+    #[case("entrypoint: [redis-server]", "service kv: entrypoint is added")]
+    #[tokio::test]
+    async fn a_compose_change_names_the_field_of_the_service(#[case] field: &str, #[case] line: &str) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (file, mut sets) = (folder.path().join("compose.yaml"), Vec::new());
+        for more in ["", field] {
+            std::fs::write(&file, format!("volumes:\n  kept:\nservices:\n  kv:\n    image: redis:7\n    {more}\n")).expect("written");
+            sets.push(ManifestSet::load(&file).await.expect("a set"));
+        }
+        let lines = differences(&sets[0], &sets[1], &Redactor::default());
+        assert!(lines.iter().any(|found| found == line) && !lines.concat().contains(['[', '/']), "{lines:?}");
+    }
+}
