@@ -12,7 +12,8 @@ const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstr
 const EXTERNAL: &str = "apiVersion: external-secrets.io/v1\nkind: ExternalSecret\nmetadata: {name: login}
 spec: {data: [{secretKey: word, remoteRef: {key: jobs}}]}\n";
 const SEALED: &str = "apiVersion: bitnami.com/v1alpha1\nkind: SealedSecret\nmetadata: {name: login}\nspec: {encryptedData: {word: AgA=}}\n";
-const SERVICE: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: jobs}\nspec: {selector: {app: jobs}, ports: [{port: 6379}]}\n";
+pub(super) const SERVICE: &str =
+    "apiVersion: v1\nkind: Service\nmetadata: {name: jobs}\nspec: {selector: {app: jobs}, ports: [{port: 6379}]}\n";
 
 fn with_password() -> String {
     CLAIM.replace("'yes']", &format!("'yes', --requirepass, $(REDIS_PASSWORD)], {LOGIN}]"))
@@ -34,7 +35,7 @@ fn worker_with_password() -> String {
     worker(&format!("{LOGIN}, {{name: REDIS_HOST, value: jobs}}"))
 }
 
-fn at_upgrade(before: Files<'_>, after: Files<'_>) -> (Option<i32>, String) {
+pub(super) fn at_upgrade(before: Files<'_>, after: Files<'_>) -> (Option<i32>, String) {
     gate(history(before, after).path(), &["--base", "main", "--event", "upgrade"])
 }
 
@@ -142,6 +143,19 @@ fn a_service_is_renamed(#[case] old_host: &str, #[case] host: &str, #[case] exit
 fn a_policy_isolates_redis(#[case] ingress: &str, #[case] exit: i32, #[case] words: &str) {
     let policy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: closed}\nspec:\n  podSelector: {}\n  ingress: ";
     expect(&between(&[("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE)], &[("a/p.yaml", &format!("{policy}{ingress}\n"))], &[]), exit, words);
+}
+
+#[rstest]
+#[case::widened("web, job, mail", None)]
+#[case::narrowed("web", Some("admits fewer clients"))]
+#[case::replaced("web, mail", Some("admits other clients"))]
+fn a_policy_is_compared_by_the_clients_that_it_admits(#[case] values: &str, #[case] warning: Option<&str>) {
+    let policy = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: closed}\nspec:\n  podSelector: {}
+  ingress: [{from: [{podSelector: {matchExpressions: [{key: app, operator: In, values: [web, job]}]}}]}]\n";
+    let before = [("a/r.yaml", CLAIM), ("a/v.yaml", SERVICE), ("a/p.yaml", policy)];
+    let output = between(&before, &[("a/p.yaml", &policy.replace("web, job", values))], &[]);
+    expect(&output, 0, warning.unwrap_or(PASSES));
+    assert_eq!(output.1.contains("way-closed"), warning.is_some(), "{}", output.1);
 }
 
 #[rstest]

@@ -2,6 +2,7 @@
 
 mod data;
 mod effect;
+mod peers;
 mod references;
 mod view;
 mod ways;

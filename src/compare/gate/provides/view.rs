@@ -4,11 +4,12 @@ use crate::{
     compare::gate::{side::Side, state::State, stock::Stock},
     config_file::Config,
     manifest::{
-        Index, Maker, ManifestSet, Object, ObjectKey, Roles, Workload,
+        Container, Index, Maker, ManifestSet, Object, ObjectKey, Roles, Workload,
         applications::Usage,
-        roles::{Proxy, Redis},
+        roles::{Call, Proxy, Redis},
     },
 };
+use std::cell::OnceCell;
 
 pub(super) struct View<'s> {
     pub(super) state: &'s State,
@@ -17,13 +18,33 @@ pub(super) struct View<'s> {
     pub(super) proxies: Vec<Proxy>,
     pub(super) stock: Stock,
     config: Config,
+    calls: OnceCell<Vec<Call>>,
 }
 
 impl<'s> View<'s> {
     pub(super) fn of(side: &mut Side<'_>, state: &'s State) -> Self {
         let index = Index::of(&state.rendered.set);
         let roles = Roles::of_index(&index);
-        Self { state, proxies: roles.proxies(&index), roles, index, stock: Stock::of(side, &state.rendered), config: side.config.clone() }
+        Self {
+            state,
+            proxies: roles.proxies(&index),
+            roles,
+            index,
+            stock: Stock::of(side, &state.rendered),
+            config: side.config.clone(),
+            calls: OnceCell::new(),
+        }
+    }
+
+    /// The hosts that commands name. A run shows what becomes of those of the servers.
+    pub(super) fn calls(&self) -> &[Call] {
+        let containers = self.index.all.workloads().flat_map(|workload| workload.containers());
+        let others = containers.filter(|container| !self.is_server(container));
+        self.calls.get_or_init(|| others.flat_map(|container| Call::all_of(&self.index, &container)).collect())
+    }
+
+    fn is_server(&self, container: &Container<'_>) -> bool {
+        self.roles.servers().any(|server| server.id.pointer == container.pointer && server.id.workload == container.workload.object.key())
     }
 
     pub(super) fn workload(&self, key: &ObjectKey) -> Option<Workload<'s>> {

@@ -1,6 +1,9 @@
 //! Ways to a Redis that close or lead to other data. Their clients need not be in the repository.
 
-use super::view::{Pair, View};
+use super::{
+    peers::Admitted,
+    view::{Pair, View},
+};
 use crate::{
     compare::gate::loss::Loss,
     manifest::{
@@ -8,7 +11,7 @@ use crate::{
         applications::{Connection, Usage, Use},
         json,
         network_policy::{Direction, Pod, not_evaluated},
-        roles::{Client, Redis, ServicePort},
+        roles::{Call, Client, Redis, ServicePort},
         selector,
     },
     survival::run::peers,
@@ -111,8 +114,20 @@ impl Followed<'_> {
         if let Some(client) = self.client_of(way) {
             return loss(Severity::Error, "/spec/ports", format!("{gone}, and {client} still connects to it."), keep);
         }
+        if let Some(call) = self.call_of(way) {
+            let (severity, verb) = if call.is_certain { (Severity::Error, "connects to") } else { (Severity::Untested, "names") };
+            let text = format!("{gone}, and {} still {verb} it.", call.workload);
+            return self.loss(
+                WAY_CLOSED,
+                severity,
+                Some(call.place.clone()),
+                text,
+                "Give this command the new address, or keep the old one.",
+            );
+        }
         let is_internal = was.is_some_and(|was| matches!(json::text(&was.json, "/spec/type"), "" | "ClusterIP"));
-        if self.has_no_client() && (!stays || is_internal && !way.headless) {
+        let is_main_way = !stays || is_internal && !way.headless;
+        if is_main_way && self.has_no_client() && !self.is_called() {
             let text = format!("{gone}. {NO_CLIENT}");
             return loss(
                 Severity::Untested,
@@ -154,6 +169,25 @@ impl Followed<'_> {
             let is_left = |new: &&Connection| new.address == old.address && (new.dial.is_none() || new.fault.is_some());
             old.clients.iter().find(|client| now.iter().filter(is_left).any(|new| new.clients.contains(client)))
         })
+    }
+
+    /// A command that has the address of this closed way after the change.
+    fn call_of(&self, way: &ServicePort) -> Option<&Call> {
+        let service = self.pair.new.index.get(&way.key);
+        // An alias passes every port on.
+        if service.is_some_and(|service| service.str_at("/spec/type") == Some("ExternalName")) {
+            return None;
+        }
+
+        let calls = self.pair.new.calls().iter().filter(|call| call.names(way));
+        calls.filter(|call| service.is_none() || call.port == Some(way.port)).min_by_key(|call| !call.is_certain)
+    }
+
+    /// Whether a command of another workload reaches it after the change.
+    fn is_called(&self) -> bool {
+        let open = ways(&self.pair.new, self.new);
+        let mut calls = self.pair.new.calls().iter().filter(|call| call.workload != self.new.server.id.workload);
+        calls.any(|call| open.iter().any(|way| call.names(way) && call.port.unwrap_or(way.port) == way.port))
     }
 
     /// How much it matters that clients no longer find its data; `None` if it keeps none for them.
@@ -231,6 +265,11 @@ impl Followed<'_> {
         let remaining: BTreeSet<_> = remaining.map(|client| &client.id.workload).collect();
         let mut losses = Vec::new();
         for client in main_clients(old).filter(|client| !remaining.contains(&client.id.workload)) {
+            // `closed` reports a command that keeps the old address.
+            let mut calls = ways(old, self.old).into_iter().filter(|way| !open.contains(&way.key)).filter_map(|way| self.call_of(&way));
+            if !old.is_of_compose(self.old) && calls.any(|call| call.workload == client.id.workload) {
+                continue;
+            }
             let subject = new.index.get(&client.id.workload).map(Object::subject).filter(|subject| !connected.contains(subject));
             let address = client.addresses.iter().find(|address| services.contains(&address.service));
             losses.extend(subject.zip(address).map(|(subject, address)| self.lost_address(&subject, &address.host, &address.place)));
@@ -247,7 +286,7 @@ impl Followed<'_> {
     fn changed_plugin_policy(&self) -> Option<Loss> {
         let before = plugin_policies(&self.pair.old, self.old);
         let after = plugin_policies(&self.pair.new, self.new);
-        if after.is_empty() && admitted(&self.pair.new, self.new)?.contains(ANYONE) {
+        if after.is_empty() && admitted(&self.pair.new, self.new)?.anyone {
             return None;
         }
         let policy = *after.iter().chain(&before).find(|policy| !has_rules_of(&before, policy) || !has_rules_of(&after, policy))?;
@@ -276,20 +315,21 @@ impl Followed<'_> {
         None
     }
 
-    /// Network policies that admit fewer clients. A run tries those of the repository.
+    /// Network policies that shut out a client which they admitted. A run tries those of the repository.
     fn narrowed(&self) -> Option<Loss> {
         let (before, after) = (admitted(&self.pair.old, self.old)?, admitted(&self.pair.new, self.new)?);
-        if after.contains(ANYONE) || before.is_subset(&after) {
+        if after.covers(&before) {
             return None;
         }
         let workload = self.pair.new.workload(&self.new.server.id.workload)?;
         let pod = Pod::of(&self.pair.new.index, &workload);
         let policy = *pod.policies(&self.pair.new.index, Direction::Ingress).first()?;
         let (place, key) = (Some(policy.place_of("/spec/ingress")), policy.key());
+        let which = if before.covers(&after) { "fewer" } else { "other" };
         let fix = "Admit each client of this Redis at its port.";
         if let Some(unknown) = pod.plugin_policy(&self.pair.new.index, Direction::Ingress) {
             // No run tries the clients of the repository either.
-            let text = format!("{key} admits fewer clients than before, and {}.", not_evaluated(unknown));
+            let text = format!("{key} admits {which} clients than before, and {}.", not_evaluated(unknown));
             return Some(self.loss(WAY_CLOSED, Severity::Untested, place, text, "Check that one of these policies admits each client."));
         }
         Some(if after.is_empty() {
@@ -301,7 +341,7 @@ impl Followed<'_> {
                 fix,
             )
         } else {
-            let text = format!("{key} admits fewer clients than before. Those outside these files may lose Redis.");
+            let text = format!("{key} admits {which} clients than before. Those outside these files may lose Redis.");
             self.loss(WAY_CLOSED, Severity::Warning, place, text, fix)
         })
     }
@@ -326,19 +366,19 @@ fn is_same_setting(one: &Connection, other: &Connection) -> bool {
     (&one.clients, &one.setting, &one.address) == (&other.clients, &other.setting, &other.address)
 }
 
-const ANYONE: &str = "anyone";
-
-/// The peers that may connect to the port of a Redis, as they are written.
-fn admitted(view: &View<'_>, redis: &Redis) -> Option<BTreeSet<String>> {
+/// The peers that may connect to the port of a Redis.
+fn admitted(view: &View<'_>, redis: &Redis) -> Option<Admitted> {
     let (server, workload) = (&redis.server, view.workload(&redis.server.id.workload)?);
     let pod = Pod::of(&view.index, &workload);
     let isolating = pod.policies(&view.index, Direction::Ingress);
     let ports: Vec<u16> = [server.port].into_iter().chain(server.tls.iter().map(|tls| tls.port)).collect();
     let rules = isolating.iter().flat_map(|policy| json::list(&policy.json, "/spec/ingress"));
-    let mut all: BTreeSet<String> = isolating.is_empty().then(|| ANYONE.to_owned()).into_iter().collect();
+    let mut all = Admitted::default();
+    all.anyone = isolating.is_empty();
     for rule in rules.filter(|rule| ports.iter().any(|port| pod.has_port_in(rule, *port))) {
         let peers = json::list(rule, "/from");
-        all.extend(peers.iter().map(ToString::to_string).chain(peers.is_empty().then(|| ANYONE.to_owned())));
+        all.anyone |= peers.is_empty();
+        peers.iter().for_each(|peer| all.add(peer, workload.object.namespace()));
     }
     Some(all)
 }

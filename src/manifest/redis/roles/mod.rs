@@ -26,6 +26,7 @@ use crate::{
 };
 pub use around::ServicePort;
 pub use clients::Address;
+pub(crate) use clients::calls::Call;
 pub(crate) use commands::Script;
 pub use conf::{Config, Setting, Unknown, bytes};
 pub use data::{Data, Volume};

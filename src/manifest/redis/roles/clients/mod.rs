@@ -1,6 +1,7 @@
 //! Finds the addresses that a container is given in its variables, arguments and files. A client has one of a Service of Redis.
 
 mod address;
+pub(super) mod calls;
 pub(in crate::manifest) mod configured;
 pub(in crate::manifest) mod settings;
 
