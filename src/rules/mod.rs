@@ -272,14 +272,18 @@ pub(crate) fn of_connections(facts: &Facts<'_>, observation: Option<&Observation
 }
 
 /// Whether the old manifests get back what an upgrade lost.
-fn rollback(context: &Context<'_>) -> Option<&'static str> {
-    let rollback = context.observation.upgrade.as_ref()?.rollback.as_ref()?;
+fn rollback(context: &Context<'_>) -> Option<String> {
+    let upgrade = context.observation.upgrade.as_ref()?;
+    if !context.is_down() && !matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
+        return None;
+    }
+    if let Some(deletion) = &upgrade.claim_deletion {
+        return Some(format!(" Do not count on a rollback: {deletion}."));
+    }
+
+    let rollback = upgrade.rollback.as_ref()?;
     let is_back = rollback.lost == 0 && rollback.failure.is_none();
-    (context.is_down() || matches!(context.symptom.kind, SymptomKind::Lost { .. })).then_some(if is_back {
-        " A rollback brings the data back."
-    } else {
-        " A rollback does not bring the data back."
-    })
+    Some(if is_back { " A rollback brings the data back." } else { " A rollback does not bring the data back." }.to_owned())
 }
 
 /// Whether no rule found the cause.

@@ -179,6 +179,9 @@ pub(crate) struct Upgrade {
     /// The settings and storage of each new master.
     pub(crate) shards: Vec<Shard>,
     pub(crate) rollback: Option<Rollback>,
+    /// Why a deployment tool deletes the old claim. The run keeps it, so a rollback would prove nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) claim_deletion: Option<String>,
 }
 
 /// An update that the API server refused.

@@ -2,6 +2,7 @@
 
 mod beside;
 pub(super) mod concern;
+mod deletion;
 pub(super) mod difference;
 pub(super) mod ends;
 pub(super) mod job_libraries;

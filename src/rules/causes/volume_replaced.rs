@@ -41,7 +41,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         Some(other) => format!("starts on the new, empty {other}"),
         None => format!("has no claim under its data directory {}", new.persistence.directory),
     };
-    let explanation = context.explain(format!("Redis {now}; its data stays on {source}")).about(workload.object, &pointer);
+    let verb = if context.observation.upgrade.as_ref()?.claim_deletion.is_some() { "was" } else { "stays" };
+    let explanation = context.explain(format!("Redis {now}; its data {verb} on {source}")).about(workload.object, &pointer);
     Some(if workload.object.is_of_compose() {
         explanation.fix("Keep the volume's name and target, or copy the data to the new volume first.")
     } else {

@@ -66,8 +66,15 @@ impl Run {
         Ok(())
     }
 
-    /// After an upgrade, applies the old manifests again and records what is left of the data.
-    pub(crate) async fn roll_back(&self) -> Result {
+    /// After an upgrade, applies the old manifests again and records what is left of the data, unless a tool would delete its claim.
+    pub(crate) async fn roll_back(&self, claim_deletion: Option<String>) -> Result {
+        if claim_deletion.is_some() {
+            if let Some(upgrade) = &mut self.observation.borrow_mut().upgrade {
+                upgrade.claim_deletion = claim_deletion;
+            }
+            return Ok(());
+        }
+
         // Pods that a stuck rollout never replaced need no rollback.
         let is_stuck = self.view().members.iter().any(|member| self.deployment.outdated.contains(&member.uid));
         let Some(mut plan) = self.next.take().filter(|_| !is_stuck && self.observation.borrow().upgrade.is_some()) else { return Ok(()) };

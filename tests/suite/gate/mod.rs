@@ -10,6 +10,7 @@ mod layers;
 mod provides;
 mod pruned;
 mod reports;
+mod rollback;
 mod summary;
 mod trust;
 mod upgrade;

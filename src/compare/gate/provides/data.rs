@@ -2,7 +2,7 @@
 
 use super::view::Pair;
 use crate::{
-    compare::gate::{loss::Loss, state::claims},
+    compare::gate::{loss::Loss, set::Set, state::claims},
     manifest::{Object, ObjectKey, Owner, Place, Removal, compose::in_compose_words, roles::Redis},
     verdicts::{finding::Severity, rule_ids::VOLUME_REPLACED},
 };
@@ -18,13 +18,58 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
         let (kept, left): (Vec<String>, Vec<String>) =
             claims(pair.old.index.all, key).into_iter().partition(|claim| pair.new.state.claims.contains(claim));
         for claim in left.iter().filter(|_| !pair.caches.contains(key)) {
-            let text = format!("Redis no longer mounts the {claim}: what is on it stays behind.");
+            let text = match deletion_of(pair, old, claim) {
+                Some(deletion) => format!("Redis no longer mounts the {claim}, and {deletion}."),
+                None => format!("Redis no longer mounts the {claim}: what is on it stays behind."),
+            };
             let text = if pair.old.is_of_compose(old) { in_compose_words(&text) } else { text };
             all.push(Loss::new(VOLUME_REPLACED, Severity::Untested, &id.workload, id.place.clone(), text, MIGRATE));
         }
         all.extend(new.into_iter().flat_map(|new| by_tools(pair, old, new, &kept)));
     }
     all
+}
+
+/// For each Redis workload that loses a claim, why the change deletes its data; `None` if the tool keeps it.
+pub(super) fn deletions(pair: &Pair<'_>) -> BTreeMap<ObjectKey, Option<String>> {
+    let mut all = BTreeMap::new();
+    for redis in pair.old.roles.redis.iter().filter(|redis| !pair.old.is_of_compose(redis)) {
+        let key = &redis.server.id.workload;
+        let deletion = redis.claim_deletion(pair.old.index.all, |holder| removal(pair, holder));
+        if deletion.is_some() {
+            all.insert(key.clone(), deletion);
+        } else if claims(pair.old.index.all, key).iter().any(|claim| !pair.new.state.claims.contains(claim)) {
+            all.entry(key.clone()).or_default();
+        }
+    }
+    all
+}
+
+/// Hands them to the run of the upgrade, with the manifests that it starts from.
+pub(super) fn record_deletions(set: &mut Set, mut deletions: BTreeMap<ObjectKey, Option<String>>) {
+    for object in set.states[0].iter_mut().flat_map(|state| &mut state.running.objects) {
+        if let Some(deletion) = deletions.remove(&object.key()) {
+            object.record_claim_deletion(deletion);
+        }
+    }
+}
+
+/// Why the change deletes a claim that this Redis mounts in the base, or its data.
+fn deletion_of(pair: &Pair<'_>, redis: &Redis, claim: &str) -> Option<String> {
+    if pair.old.is_of_compose(redis) {
+        return None;
+    }
+
+    let (_, name) = claim.rsplit_once('/')?;
+    let key = ObjectKey { kind: "PersistentVolumeClaim".into(), name: name.into(), ..redis.server.id.workload.clone() };
+    match removal(pair, &key) {
+        Some(removal) => Some(removal.of(&key)),
+        None => redis.claim_deletion(pair.old.index.all, |holder| removal(pair, holder)),
+    }
+}
+
+fn removal(pair: &Pair<'_>, key: &ObjectKey) -> Option<Removal> {
+    pair.old.stock.removal(&pair.new.stock, pair.old.stock.find(key)?, pair.new.stock.find(key))
 }
 
 /// `kept` are the claims that it mounts in both versions.

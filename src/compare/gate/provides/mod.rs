@@ -36,6 +36,8 @@ pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) 
                 losses.push(loss);
             }
         }
+        let deletions = data::deletions(&pair);
         set.losses = losses;
+        data::record_deletions(set, deletions);
     }
 }

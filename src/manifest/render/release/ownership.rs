@@ -56,6 +56,12 @@ pub(crate) struct Removal {
 }
 
 impl Removal {
+    /// Says it of this object, as a part of a sentence.
+    pub(crate) fn of(&self, key: &ObjectKey) -> String {
+        let verb = if self.is_certain && self.unless.is_none() { "deletes" } else { "may delete" };
+        format!("the change {verb} {key}, because {}", self.why)
+    }
+
     fn because(why: String) -> Self {
         Self { why, unless: None, mark: None, is_certain: true }
     }

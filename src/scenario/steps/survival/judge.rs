@@ -107,7 +107,8 @@ async fn finish(world: &mut World, run: &Run) -> Step<(Observation, Checked)> {
     if run.observation.borrow().after.is_some() {
         explain_crashes(world, run).await?;
     }
-    if let Err(error) = Box::pin(run.roll_back()).await {
+    let claim_deletion = Box::pin(super::upgrade::claim_deletion(world)).await?;
+    if let Err(error) = Box::pin(run.roll_back(claim_deletion)).await {
         world.stage.case.subject.remark(format!("the rollback was not tested: {error}"));
     }
     let (observation, plan) = (run.observation.borrow().clone(), &run.plan);

@@ -79,6 +79,17 @@ async fn upgraded(world: &mut World) -> Step<(Arc<ManifestSet>, Arc<Applications
     Ok((Arc::new(needed), Arc::new(Applications::of_upgrade(old, &new))))
 }
 
+/// Why a deployment tool would delete the claim of the Redis that is upgraded.
+pub(super) async fn claim_deletion(world: &World) -> Step<Option<String>> {
+    let subject = &world.stage.case.subject;
+    let Some(redis) = &world.engine.upgraded else { return Ok(None) };
+    let Some(old) = subject.old_as_written().await else { return Ok(None) };
+
+    let old = old.map_err(|error| Failure::from(error.as_ref()))?;
+    let new = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+    Ok(redis.claim_deletion_between(&old, &new))
+}
+
 /// Gives the run the manifests to upgrade to.
 pub(super) async fn prepare_upgrade(world: &mut World, run: &Run) -> Step {
     if Arc::ptr_eq(&run.plan.set, &world.stage.set()?) {
