@@ -30,7 +30,10 @@ pub(crate) use redis::{
     ends::{Ends, LooseEnd},
     operator,
     relevant::left_alone,
-    stand_in::{configuration::take_known_values, makers::Maker, provisioners::gives_disks, references::Reference, values::words},
+    stand_in::{
+        certificates::TlsFile, configuration::take_known_values, makers::Maker, provisioners::gives_disks, references::Reference,
+        values::words,
+    },
     tags::Readable,
     untested::{Untested, partly_unknown, unknowable},
 };

@@ -78,9 +78,9 @@ fn a_password_that_a_start_script_computes_is_not_told_as_missing() {
     1,
     "crash-loops"
 )]
-fn the_empty_stand_in_of_a_certificate_is_no_error(#[case] secret: &str, #[case] exit: u8, #[case] text: &str) {
-    let start = "args: [--tls-port, '6380', --tls-auth-clients, 'no', --tls-cert-file, /tls/tls.crt, --tls-key-file, /tls/tls.key], \
-        volumeMounts: [{name: tls, mountPath: /tls}]";
+fn a_file_for_tls_that_cannot_be_generated_is_no_error(#[case] secret: &str, #[case] exit: u8, #[case] text: &str) {
+    let start = "args: [--tls-port, '6380', --tls-auth-clients, 'no', --tls-cert-file, /tls/tls.crt, --tls-key-file, /tls/tls.key, \
+        --tls-dh-params-file, /tls/params], volumeMounts: [{name: tls, mountPath: /tls}]";
     let volume = format!("      volumes: [{{name: tls, secret: {{secretName: tls}}}}]\n{secret}");
     let report = verify(&redis(start, &volume), None, &["--event", "pod-deleted"]);
     assert!(report["exit"]["code"] == exit && report["findings"].to_string().contains(text), "{report:#}");

@@ -1,6 +1,7 @@
 //! `gate` over small histories: `fixtures/changes/` has a repository, the changes to it, and the right answer for each.
 
 mod bad_input;
+mod certificates;
 mod commands;
 mod coverage;
 mod exemptions;

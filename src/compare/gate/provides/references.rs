@@ -3,7 +3,7 @@
 use super::view::{Pair, View};
 use crate::{
     compare::gate::loss::Loss,
-    manifest::{Maker, Object, ObjectKey, Reference, Workload, is_built_in, json, mentions_redis},
+    manifest::{Maker, Object, ObjectKey, Reference, TlsFile, Workload, is_built_in, json, mentions_redis},
     verdicts::{finding::Severity, rule_ids::REFERENCE_MISSING},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +33,15 @@ impl<'v> Supply<'v> {
     /// The object itself, or the one that an operator makes it of and deletes it with.
     fn provider(&self, key: &ObjectKey) -> Option<&'v Object> {
         self.view.index.get(key).or_else(|| self.view.index.all.objects.get(self.makers.get(key).filter(|maker| !maker.leaves_it)?.index))
+    }
+
+    fn has(&self, key: &ObjectKey) -> bool {
+        self.view.index.get(key).is_some() || self.makers.contains_key(key)
+    }
+
+    /// Whether the files decide if it exists.
+    fn shows(&self, file: &TlsFile) -> bool {
+        self.view.index.get(&file.holder).is_some() || self.makers.get(&file.holder).is_some_and(|maker| maker.lists(&file.entry))
     }
 
     /// `None` if no file has the object.
@@ -79,6 +88,27 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
                 ..Loss::new(REFERENCE_MISSING, severity, workload, reference.place.clone(), format!("{workload} needs {what}."), fix)
             }));
         }
+    }
+    if !all.iter().any(|loss| loss.stops_redis) {
+        all.extend(unproven_certificates(pair, &old, &new));
+    }
+    all
+}
+
+/// A run generates a certificate under any name. That proves nothing for a new name, or for a certificate that the change removes.
+fn unproven_certificates(pair: &Pair<'_>, old: &Supply<'_>, new: &Supply<'_>) -> Vec<Loss> {
+    let known: BTreeSet<TlsFile> = pair.old.roles.servers().flat_map(|server| TlsFile::all_of(&pair.old.index, server)).collect();
+    let is_removed = |holder: &ObjectKey| old.has(holder) && !new.has(holder) && !is_made_elsewhere(pair, holder);
+    let mut all = Vec::new();
+    for server in pair.new.roles.servers() {
+        let mut outside = TlsFile::all_of(&pair.new.index, server).into_iter().filter(|file| !new.shows(file));
+        let Some(TlsFile { holder, entry, .. }) = outside.find(|file| !known.contains(file) || is_removed(&file.holder)) else { continue };
+
+        let workload = &server.id.workload;
+        let text = format!("{workload} needs the key {entry} of {holder} for TLS, and no file has it after the change.");
+        let fix = "Make sure that something else creates and renews it, and accept this finding.";
+        let loss = Loss::new(REFERENCE_MISSING, Severity::Untested, workload, server.id.place.clone(), text, fix);
+        all.push(Loss { stops_redis: is_removed(&holder), ..loss });
     }
     all
 }

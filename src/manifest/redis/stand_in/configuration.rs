@@ -1,12 +1,13 @@
 //! Makes the Secrets and ConfigMaps that containers ask for and no file holds.
 
 use super::{
-    Draft,
+    Draft, certificates,
     makers::Maker,
     nearly::is_nearly,
     references::Reference,
     spots,
     values::{Address, Meaning, meaning, word},
+    x509,
 };
 use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Place, object::json::map};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -19,6 +20,8 @@ struct Asked {
     places: Vec<Place>,
     /// Entry → what it means.
     entries: BTreeMap<String, Meaning>,
+    /// Entry → a generated certificate or key.
+    generated: BTreeMap<String, String>,
 }
 
 /// Makes each object that is asked for and in no file; one that is in a file and lacks an entry is the team's own.
@@ -59,9 +62,12 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
         return;
     }
     let makers = Maker::all_of(&draft.set);
+    let mut generated = certificates::generate(&draft.set);
     let mut addresses: BTreeMap<String, Option<Address>> = BTreeMap::new();
     for (key, mut asked) in missing {
         let Some(place) = asked.places.first().cloned() else { continue };
+        asked.generated = generated.remove(&key).unwrap_or_default();
+        asked.entries.extend(asked.generated.keys().map(|entry| (entry.clone(), Meaning::File)));
         let maker = makers.get(&key);
         if let Some(maker) = maker {
             asked.entries.retain(|entry, _| maker.may_make(entry));
@@ -88,7 +94,8 @@ pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> B
         let key = object.key();
         let known = other.get(&key).map(Object::entries).unwrap_or_default();
         for (entry, (own, _)) in object.entries() {
-            if let Some((value, _)) = known.get(&entry).filter(|(value, _)| own == word(&key, &entry) && *value != own) {
+            let is_invented = |value: &str| value == word(&key, &entry) || x509::is_generated(value);
+            if let Some((value, _)) = known.get(&entry).filter(|(value, _)| is_invented(&own) && !is_invented(value)) {
                 object.json["data"][&entry] = if key.kind == "Secret" { STANDARD.encode(value) } else { value.clone() }.into();
                 taken.insert(key.clone());
             }
@@ -117,7 +124,7 @@ fn make(draft: &mut Draft<'_>, key: &ObjectKey, asked: &Asked, maker: Option<&Ma
     let mut data = Map::new();
     for (entry, meaning) in &asked.entries {
         let value = match meaning {
-            Meaning::File => String::new(),
+            Meaning::File => asked.generated.get(entry).cloned().unwrap_or_default(),
             Meaning::Word => word(key, entry),
             _ => address.map_or_else(|| word(key, entry), |address| address.value(*meaning, &key.namespace)),
         };
@@ -125,6 +132,7 @@ fn make(draft: &mut Draft<'_>, key: &ObjectKey, asked: &Asked, maker: Option<&Ma
         data.insert(entry.clone(), if key.kind == "Secret" { STANDARD.encode(value) } else { value }.into());
     }
     let values = match (random, data.is_empty()) {
+        _ if !asked.generated.is_empty() => " with a generated certificate",
         (true, _) => " with random values",
         (false, true) => ", empty",
         (false, false) => "",

@@ -79,7 +79,11 @@ impl Maker {
     }
 
     pub(super) fn may_write(&self, entry: &str) -> bool {
-        !self.lists_all || self.entries.iter().any(|own| own == entry)
+        !self.lists_all || self.lists(entry)
+    }
+
+    pub(crate) fn lists(&self, entry: &str) -> bool {
+        self.entries.iter().any(|own| own == entry)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Gives what lives outside a team's files a stand-in, so that their manifests start elsewhere; it knows no target and applies nothing.
 
+pub(in crate::manifest) mod certificates;
 pub(in crate::manifest) mod configuration;
 mod exported;
 mod group;
@@ -13,6 +14,7 @@ mod storage;
 pub(in crate::manifest) mod values;
 mod volumes;
 mod words;
+mod x509;
 
 use crate::manifest::{ManifestSet, Object, ObjectKey, Place, object::objects::is_built_in};
 use serde_json::Value;

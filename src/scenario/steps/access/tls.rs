@@ -12,6 +12,7 @@ use crate::{
             runbook::the_runbook_is_carried_out,
             stage::{
                 Stage,
+                invented::supply,
                 variants::{access::TLS_SECRET, configure},
             },
             words::unescaped,
@@ -109,14 +110,22 @@ fn listening(table: &str) -> BTreeSet<u16> {
 async fn nobody_answers_without_tls(world: &mut World) -> Step {
     let (client, place) = (world.client().await?, world.stage.place_of_setting(&["port", "tls-port"]));
     let service = world.run().await?.service().await?.map(|service| service.host);
+    let generated = world.stage.set()?.generated_certificate();
+    // A built-in guarantee also covers the certificate that its document makes.
+    if let Some(holder) = &generated
+        && world.stage.case.is_built_in()
+    {
+        return Err(Failure::absent(supply(holder)));
+    }
+
     let mut failures = Vec::new();
     for member in [world.every_redis().await?, world.every_sentinel().await?].concat() {
         let (endpoint, name) = (&member.endpoint, &member.container);
-        // Applications check the name in the certificate.
+        // Applications check the name in the certificate. The names in a stand-in prove nothing.
         let host = member.host.as_ref().map(|host| format!("{host}.{}.svc.cluster.local", name.namespace));
         let strict = match host.or_else(|| service.clone()) {
-            Some(host) => Endpoint { verify: Verify::Full, ..endpoint.clone() }.certified_as(host),
-            None => endpoint.clone(),
+            Some(host) if generated.is_none() => Endpoint { verify: Verify::Full, ..endpoint.clone() }.certified_as(host),
+            _ => endpoint.clone(),
         };
         // Without a server, silence would prove nothing.
         let reply = client.command(&strict, &["PING"]).await?;

@@ -5,7 +5,7 @@ use crate::{
         assumption::{Assumption, Claim, Kind, Topic, hold},
         redact::names::{CREDENTIALS, mentions},
     },
-    manifest::{Object, ObjectKey, Roles, Workload, roles::Variable},
+    manifest::{ManifestSet, Object, ObjectKey, Roles, Workload, roles::Variable},
     scenario::steps::{Failure, Step, stage::Stage},
 };
 
@@ -80,7 +80,15 @@ impl Stage {
     /// Skips the scenario if an application's settings for Redis are invented, other than its address and its credentials.
     pub(super) fn needs_real_settings(&mut self, application: &ObjectKey) -> Step {
         self.needs_real_variables(application, |_, name| has_any(name, &["REDIS"]) && !is_of_login(name) && !has_any(name, &ADDRESSES))?;
+        self.record_certificate(self.set()?.as_ref());
         self.record_settings_of(application)
+    }
+
+    /// An application may trust only the real CA.
+    pub(super) fn record_certificate(&mut self, set: &ManifestSet) {
+        if let Some(holder) = set.generated_certificate() {
+            self.assumed.add(invented(&holder));
+        }
     }
 
     /// A workload that runs without its ConfigMap may fail for that reason.
@@ -91,7 +99,7 @@ impl Stage {
         Ok(())
     }
 
-    /// The stand-in whose file the log of a container names. Such a file is empty, which no certificate may be.
+    /// The stand-in whose file the log of a container names. The program may need the real content.
     pub(super) async fn record_of_file(&self, workload: &Object, container: &str, log: &[String]) -> Option<Assumption> {
         let (set, written) = (self.set.as_ref().filter(|_| self.is_complete)?, self.case.subject.manifests().await.ok()?);
         let container = Workload::of(workload)?.containers().find(|other| other.name() == container)?;

@@ -126,6 +126,9 @@ impl Stage {
         });
         let set = self.with_image_volumes(set).await?;
         let completed = self.completed(&set).await?;
+        if self.case.runs_applications() {
+            self.record_certificate(&completed.set);
+        }
         left_alone.into_iter().chain(completed.remarks).for_each(|remark| self.case.subject.remark(remark));
         self.is_complete = true;
         self.record_set(Arc::new(completed.set))
