@@ -1,9 +1,13 @@
 //! Puts `features/` and `k8s/` into the program, so that an installed one knows its systems anywhere, with what each phrase of a feature does,
 //! and lets it start quickly.
 
+#[path = "src/cli/init/origin.rs"]
+mod origin;
+
 use std::{
     env, fs, io,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 fn main() -> io::Result<()> {
@@ -16,9 +20,31 @@ fn main() -> io::Result<()> {
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("cargo names no OUT_DIR"))?);
     println!("cargo::rustc-env=REDIS_CONFORMANCE_BUILD={}", digest(&root)?);
     println!("cargo::rustc-env=REDIS_CONFORMANCE_TRIPLE={}", env::var("TARGET").map_err(io::Error::other)?);
+    record_source(&root);
     fs::write(out.join("embedded.rs"), embedded(&root, &["features", "k8s"], "include_bytes")?)?;
     fs::write(out.join("rendered.rs"), embedded(&root, &["fixtures/rendered"], "include_str")?)?;
     fs::write(out.join("explanations.rs"), explanations(&root)?)
+}
+
+/// Records the commit and the repository, to which `init` pins its CI job.
+/// A commit that changes no input keeps the earlier one, because watching `HEAD` would compile the crate again after each.
+fn record_source(root: &Path) {
+    // The job is from this page, and runs the script of the pinned commit.
+    for name in ["docs/changes/ci.md", "ci/bootstrap"].into_iter().filter(|name| root.join(name).is_file()) {
+        println!("cargo::rerun-if-changed={name}");
+    }
+    if let Some(commit) = git(root, &["rev-parse", "--verify", "HEAD"]) {
+        println!("cargo::rustc-env=REDIS_CONFORMANCE_BUILD_COMMIT={commit}");
+    }
+    if let Some(url) = git(root, &["config", "remote.origin.url"]).and_then(|remote| origin::public_url(&remote)) {
+        println!("cargo::rustc-env=REDIS_CONFORMANCE_BUILD_ORIGIN={url}");
+    }
+}
+
+fn git(root: &Path, arguments: &[&str]) -> Option<String> {
+    // A vendored copy must not get the answer of the repository around it.
+    let output = Command::new("git").arg("--git-dir").arg(root.join(".git")).args(arguments).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Tells builds apart by their sources. It is FNV-1a, because the hasher of `std` may differ between two compilers.

@@ -6,6 +6,12 @@ pub(crate) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-", env!("R
 /// The digest alone, which `build.rs` computes.
 pub(crate) const DIGEST: &str = env!("REDIS_CONFORMANCE_BUILD");
 
+/// The commit of the checkout that it was built in. Uncommitted changes show only in the digest.
+pub(crate) const COMMIT: Option<&str> = option_env!("REDIS_CONFORMANCE_BUILD_COMMIT");
+
+/// The web address that this checkout was cloned from.
+pub(crate) const ORIGIN: Option<&str> = option_env!("REDIS_CONFORMANCE_BUILD_ORIGIN");
+
 /// The platform that it is built for, such as `x86_64-unknown-linux-gnu`.
 pub(crate) const TRIPLE: &str = env!("REDIS_CONFORMANCE_TRIPLE");
 

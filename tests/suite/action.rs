@@ -201,15 +201,45 @@ fn on_github_the_default_branch_builds_the_program_and_saves_it_before_gate_can_
         .map(|text| steps.iter().position(|step| step.to_string().contains(text)).expect(text));
     assert!(order.is_sorted(), "{order:?}");
     let [restore, build, save, gate] = order.map(|index| &steps[index]);
-    assert_eq!(restore["with"]["key"], concat!("redis-conformance-", env!("CARGO_PKG_VERSION")));
+    assert_eq!(restore["with"]["key"], "redis-conformance-${{ env.REDIS_CONFORMANCE_REV }}");
+    assert!(build["run"].as_str().expect("commands").contains("git checkout --quiet \"$REDIS_CONFORMANCE_REV\""));
     assert_eq!(restore["with"]["path"], save["with"]["path"]);
     assert_eq!([build, save].map(|step| step["if"].as_str()), [Some("steps.program.outputs.cache-hit != 'true'"); 2]);
-    assert_eq!(gate["if"], "github.event_name == 'pull_request'");
+    assert_eq!(gate["if"], "${{ !github.event.created && !github.event.forced }}");
+}
+
+#[rstest::rstest]
+#[case::printed(documented_text("## GitHub"))]
+#[case::ours(&fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/.github/workflows/gate.yml")).expect("read"))]
+fn on_github_new_verdicts_are_saved_under_a_new_key(#[case] text: &str) {
+    let workflow = redis_conformance::manifest::embedded(text).expect("YAML");
+    let [.., restore, gate, learned, save] = &workflow["jobs"]["redis"]["steps"].as_array().expect("steps")[..] else { panic!("{text}") };
+    assert!(gate.to_string().contains("gate --fail-fast"));
+    assert_eq!(restore["with"]["path"], save["with"]["path"]);
+
+    let home = tempfile::tempdir().expect("a folder");
+    let key = || {
+        let mut step = Command::new("bash");
+        step.args(["-ec", learned["run"].as_str().expect("commands")]).env("HOME", home.path());
+        let output = step.env("KEY", "verdicts").env("GITHUB_OUTPUT", "/dev/stdout").output().expect("bash");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    assert_eq!(key(), "");
+
+    shell(home.path(), "install -D /dev/null .cache/redis-conformance/verdicts/a.json");
+    let first = key();
+    assert!(first.starts_with("key=verdicts-") && first == key(), "{first}");
+
+    shell(home.path(), "touch .cache/redis-conformance/verdicts/b.json");
+    assert_ne!(key(), first);
 }
 
 #[test]
-fn on_gitlab_all_merge_requests_share_the_program_also_if_gate_fails() {
-    let cache = &documented_job("## GitLab")["redis"]["cache"];
-    assert_eq!(cache["key"], concat!("redis-conformance-", env!("CARGO_PKG_VERSION")));
-    assert_eq!(cache["when"], "always");
+fn on_gitlab_all_merge_requests_share_the_program_and_the_verdicts_also_if_gate_fails() {
+    let caches = &documented_job("## GitLab")["redis"]["cache"];
+    for (index, name) in ["conformance", "verdicts"].into_iter().enumerate() {
+        assert_eq!(caches[index]["key"], format!("redis-{name}-$REDIS_CONFORMANCE_REV"));
+        assert_eq!(caches[index]["when"], "always");
+    }
 }

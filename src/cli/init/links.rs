@@ -14,7 +14,7 @@ pub(super) struct Links(BTreeSet<PathBuf>);
 
 impl Links {
     /// A path counts from the folder of its document, or else from the current one.
-    pub(super) fn of(documents: &[Markdown]) -> Self {
+    pub(super) fn of<'m>(documents: impl IntoIterator<Item = &'m Markdown>) -> Self {
         let mut paths = BTreeSet::new();
         for document in documents {
             let texts = document.sections.iter().map(|section| &section.body).chain([&document.preamble]);

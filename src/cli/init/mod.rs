@@ -1,8 +1,12 @@
 //! `init`: writes a config file and a first feature for a repository, also from its documents, and prints its CI job.
 
+mod built_in;
 mod draft;
 mod feature;
+mod job;
 mod links;
+#[cfg(test)]
+mod origin;
 mod start;
 mod statements;
 mod usual;
@@ -29,9 +33,11 @@ use crate::{
     plan::spec::Markdown,
     report::{command_line, inert},
     survival::run::peers,
+    systems::BUILT_INS,
     verdicts::Exit,
 };
 use anyhow::Context as _;
+use built_in::{DocumentedSystem, SystemSearch};
 use clap::Args;
 use links::Links;
 use serde_json::Value;
@@ -46,8 +52,6 @@ use std::{
 use usual::Topology;
 
 const LEFT_OUT: &str = "    # A secret is left out of `set`. Pass it by --set, or name a file of values.\n";
-/// The page of the manual that has the CI jobs.
-const MANUAL: &str = include_str!("../../../docs/changes/ci.md");
 
 /// Write a config file and a first feature for the Redis below the current folder, and print a CI job.
 #[derive(Debug, Args)]
@@ -100,13 +104,16 @@ struct Example<'f> {
 impl Init {
     pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
         let (system, feature_file) = self.names();
-        let (system, feature_file) = (system.as_str(), feature_file.as_str());
-        let config = Config::find_before(arguments.config.as_deref(), Some(Path::new(feature_file)), Root::CURRENT);
-        let (config, documents) = (config.map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?, self.documents()?);
+        let config_file = arguments.config.as_deref().unwrap_or(Path::new(FILE));
+        let config = Config::find_before(arguments.config.as_deref(), Some(Path::new(&feature_file)), Root::CURRENT);
+        let config = config.map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        let mut documents = self.documents()?;
         if let Some(missing) = self.values.iter().find(|path| !path.exists()) {
             return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));
         }
-        let (inventory, redactor) = (inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::Stop)?, Redactor::default());
+
+        let inventory = inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::Stop)?;
+        let redactor = Redactor::default();
         let mut found: Vec<Found<'_>> =
             inventory.deployments.iter().flat_map(|deployment| Found::all(deployment, &config, &redactor)).collect();
         if found.iter().any(|one| one.usage.development != Some(Development::Named)) {
@@ -116,50 +123,64 @@ impl Init {
             print("Nothing was written: there is no Redis that can run here. `redis-conformance list` says why.\n")?;
             return Ok(Exit::Undecided);
         }
-        let example = self.example(&found, &Links::of(&documents), &config)?;
-        let config_file = arguments.config.as_deref().unwrap_or(Path::new(FILE));
-        let entry = example.as_ref().map(|example| self.entry(example, (system, feature_file), &documents, &config));
-        let settings = uses(&found, &redactor) + entry.as_deref().unwrap_or_default();
-        let mut out = String::new();
-        let is_new = create(config_file, &settings, &mut out)?;
-        if entry.as_ref().is_some_and(|entry| entry.contains(LEFT_OUT)) {
-            let _ = writeln!(out, "A secret of --set is not written to the config file. Pass it to `verify` by --set too.");
+
+        let (built_in, remarks) = SystemSearch { built_ins: BUILT_INS, found: &found, paths: &self.paths }.run(&documents)?;
+        documents.retain(|document| !built_in.iter().any(|system| system.documents.contains(&document.path)));
+        let example = self.example(self.needing_a_feature(&found, &built_in, &documents), &Links::of(&documents), &config)?;
+
+        let mut entries = String::new();
+        for system in built_in.iter().filter(|system| !config.systems.sources.contains_key(system.name)) {
+            let _ =
+                write!(entries, "  {}:\n{}", system.name, self.source_keys(system.redis, &system.manifests, &system.documents, &config));
         }
-        if let Some(entry) = entry.filter(|_| !is_new && !documents.is_empty()) {
-            let _ = writeln!(out, "It needs this system:\n\n{}", inert(&entry));
-        } else if !is_new {
-            let _ = writeln!(out, "It would hold:\n\n{}", inert(&settings));
+        let are_needed = !entries.is_empty() || (example.is_some() && !documents.is_empty());
+        entries.extend(example.as_ref().map(|example| self.entry(example, (&system, &feature_file), &documents, &config)));
+
+        let mut out = String::new();
+        let is_new = write_config(config_file, &uses(&found, &redactor), &entries, are_needed, &mut out)?;
+        for line in built_in.iter().map(DocumentedSystem::summary).chain(remarks) {
+            let _ = writeln!(out, "{}", inert(&line));
         }
         if let Some(example) = &example {
-            let start = format!("Given Redis {} runs", Value::from(example.name.as_str()));
-            let (drafted, summary) = feature::of_documents(&documents, &start, example.topology, &redactor);
-            let text = drafted.unwrap_or_else(|| feature::of_use(&start, &example.found.usage));
-            if create(Path::new(feature_file), &text, &mut out)? && !documents.is_empty() {
-                let choice = if inventory.deployments.len() > 1 { " For another deployment, run `init PATH`." } else { "" };
-                let workload = example.found.workload.to_string();
-                let workload = if example.topology.is_compose { in_compose_words(&workload) } else { workload };
-                let about = format!("It is about {workload} (manifests: {}).{choice}", example.found.deployment.candidate.name());
-                let _ = write!(out, "{}", inert(&format!("{about}\n{summary}")));
-            }
-        } else {
+            example.write_feature(Path::new(&feature_file), &documents, inventory.deployments.len(), &redactor, &mut out)?;
+        } else if built_in.is_empty() || !documents.is_empty() {
             out.push_str("No feature was written: no Redis here can be read from one path. Name its path: `init PATH`.\n");
         }
-        let can_run = example.is_some() && (is_new || !documents.is_empty() || config.systems.own.contains_key(system));
-        let _ = writeln!(out, "\nCheck the uses in {}: a stated use turns warnings into errors. Then run:\n", config_file.display());
+
+        let mut systems: Vec<&str> = built_in.iter().map(|system| system.name).collect();
+        let has_entry = is_new || are_needed || config.systems.own.contains_key(&system);
+        if example.is_some() && has_entry {
+            systems.push(&system);
+        }
+        out += &self.next_commands(config_file, &systems);
+        out += &job::text(arguments.config.as_deref())?;
+        print(&out).map(|()| Exit::Conformant)
+    }
+
+    /// The Redis that a new feature may be about. A built-in system brings its own features.
+    fn needing_a_feature<'f>(
+        &self,
+        found: &'f [Found<'f>],
+        built_in: &[DocumentedSystem<'_>],
+        to_draft: &[Markdown],
+    ) -> Vec<&'f Found<'f>> {
+        if self.documents.is_empty() {
+            return found.iter().filter(|redis| !built_in.iter().any(|system| system.covers(redis))).collect();
+        }
+        if to_draft.is_empty() { Vec::new() } else { found.iter().collect() }
+    }
+
+    fn next_commands(&self, config_file: &Path, systems: &[&str]) -> String {
         let values = self.values.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
         let paths = self.paths.iter().map(|path| path.display().to_string());
         let given: Vec<String> = paths.chain(values).chain(self.charts.charts().arguments(true)).collect();
+
+        let mut out = format!("\nCheck the uses in {}: a stated use turns warnings into errors. Then run:\n\n", config_file.display());
         let _ = writeln!(out, "  {}", command_line(std::iter::once("verify").chain(given.iter().map(String::as_str))));
-        out.extend(can_run.then(|| format!("  {}\n", command_line(["verify", system].into_iter()))));
-        let (heading, file) = if Path::new(".gitlab-ci.yml").exists() {
-            ("## GitLab", "Add this to .gitlab-ci.yml")
-        } else {
-            ("## GitHub", "Save this as .github/workflows/redis.yml")
-        };
-        let job = MANUAL.split_once(heading).and_then(|(_, section)| section.split_once("```yaml")?.1.split_once("```"));
-        let variable = "and set the variable REDIS_CONFORMANCE_GIT to the address that you cloned this program from";
-        let _ = write!(out, "\n{file}, {variable}:\n{}", job.context("the manual has no CI job")?.0);
-        print(&out).map(|()| Exit::Conformant)
+        for system in systems {
+            let _ = writeln!(out, "  {}", command_line(["verify", system].into_iter()));
+        }
+        out
     }
 
     /// The name of the system, and its feature. Documents get the first file that is free.
@@ -182,8 +203,7 @@ impl Init {
 
     /// The best example is the Redis that the documents link, or else the one with the most connections.
     /// It must be there when its paths are read as those of a system.
-    fn example<'f>(&self, found: &'f [Found<'f>], links: &Links, config: &Config) -> Result<Option<Example<'f>>, Problem> {
-        let mut ranked: Vec<&Found<'_>> = found.iter().collect();
+    fn example<'f>(&self, mut ranked: Vec<&'f Found<'f>>, links: &Links, config: &Config) -> Result<Option<Example<'f>>, Problem> {
         ranked.sort_by_cached_key(|one| {
             let candidate = &one.deployment.candidate;
             (
@@ -201,28 +221,34 @@ impl Init {
         }))
     }
 
-    /// The key `systems`, with paths from the folder of the config file.
+    /// The entry under `systems` for the new feature.
     fn entry(&self, example: &Example<'_>, (system, feature): (&str, &str), documents: &[Markdown], config: &Config) -> String {
-        let here = relative(&real(&config.folder), &real(Path::new(".")));
-        let text = |path: &Path| if here == Path::new(".") { path.display().to_string() } else { here.join(path).display().to_string() };
+        let documents: Vec<PathBuf> = documents.iter().map(|document| document.path.clone()).collect();
+        let keys = self.source_keys(example.found, &example.found.paths(), &documents, config);
+        format!("  {system}:\n    features: {}\n{keys}{}", from_config(Path::new(feature), config), example.start)
+    }
+
+    /// The keys of a system that name its manifests and documents.
+    fn source_keys(&self, redis: &Found<'_>, paths: &[PathBuf], documents: &[PathBuf], config: &Config) -> String {
+        let text = |path: &Path| from_config(path, config);
         let texts = |paths: &[PathBuf]| paths.iter().map(|path| text(path)).collect::<Value>();
-        let (charts, paths) = (self.charts.charts(), example.found.paths());
+        let charts = self.charts.charts();
         let set: Vec<String> = charts.set.iter().map(|set| charts.secrets.redacted(set)).collect();
         let remark = if set == charts.set { "" } else { LEFT_OUT };
         let keys = [
-            ("manifests", if paths.len() == 1 { Value::from(text(&paths[0])) } else { texts(&paths) }),
-            ("with", texts(&example.found.deployment.candidate.with)),
+            ("manifests", if paths.len() == 1 { Value::from(text(&paths[0])) } else { texts(paths) }),
+            ("with", texts(&redis.deployment.candidate.with)),
             ("values", texts(&self.values)),
             ("set", set.into()),
             ("version", charts.chart_version.into()),
             ("release-name", charts.release_name.into()),
             ("release-namespace", charts.release_namespace.into()),
             ("release", charts.releases.into()),
-            ("documents", documents.iter().map(|document| text(&document.path)).collect()),
+            ("documents", texts(documents)),
         ];
         let keys = keys.iter().filter(|(_, value)| !value.is_null() && value.as_array().is_none_or(|items| !items.is_empty()));
         let lines: Vec<String> = keys.map(|(key, value)| format!("    {key}: {value}\n")).collect();
-        format!("systems:\n  {system}:\n    features: {}\n{}{remark}{}", text(Path::new(feature)), lines.concat(), example.start)
+        lines.concat() + remark
     }
 }
 
@@ -272,6 +298,51 @@ impl<'f> Example<'f> {
         };
         Some(Self { found, name, topology, start: start::key(set, roles) })
     }
+
+    fn write_feature(
+        &self,
+        file: &Path,
+        documents: &[Markdown],
+        deployments: usize,
+        redactor: &Redactor,
+        out: &mut String,
+    ) -> Result<(), Problem> {
+        let start = format!("Given Redis {} runs", Value::from(self.name.as_str()));
+        let (drafted, summary) = feature::of_documents(documents, &start, self.topology, redactor);
+        let text = drafted.unwrap_or_else(|| feature::of_use(&start, &self.found.usage));
+
+        if create(file, &text, out)? && !documents.is_empty() {
+            let choice = if deployments > 1 { " For another deployment, run `init PATH`." } else { "" };
+            let workload = self.found.workload.to_string();
+            let workload = if self.topology.is_compose { in_compose_words(&workload) } else { workload };
+            let about = format!("It is about {workload} (manifests: {}).{choice}", self.found.deployment.candidate.name());
+            let _ = write!(out, "{}", inert(&format!("{about}\n{summary}")));
+        }
+        Ok(())
+    }
+}
+
+/// A path as the config file names it.
+fn from_config(path: &Path, config: &Config) -> String {
+    let here = relative(&real(&config.folder), &real(Path::new(".")));
+    if here == Path::new(".") { path.display().to_string() } else { here.join(path).display().to_string() }
+}
+
+/// Writes the config file, or says what an existing one lacks. Returns whether it wrote it.
+fn write_config(file: &Path, uses: &str, entries: &str, are_needed: bool, out: &mut String) -> Result<bool, Problem> {
+    let systems = if entries.is_empty() { String::new() } else { format!("systems:\n{entries}") };
+    let settings = format!("{uses}{systems}");
+    let is_new = create(file, &settings, out)?;
+
+    if entries.contains(LEFT_OUT) {
+        let _ = writeln!(out, "A secret of --set is not written to the config file. Pass it to `verify` by --set too.");
+    }
+    if !is_new && are_needed {
+        let _ = writeln!(out, "It needs this system:\n\n{}", inert(&systems));
+    } else if !is_new {
+        let _ = writeln!(out, "It would hold:\n\n{}", inert(&settings));
+    }
+    Ok(is_new)
 }
 
 /// Writes a file unless it exists, and says which. Returns whether it wrote it.

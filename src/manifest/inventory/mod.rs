@@ -26,7 +26,7 @@ use std::{
     path::{Path, PathBuf},
 };
 pub(crate) use survey::Survey;
-pub(crate) use walk::is_foreign;
+pub(crate) use walk::{is_foreign, markdown_files};
 
 /// Candidates that are rendered at the same time.
 const AT_ONCE: usize = 4;

@@ -37,6 +37,12 @@ pub(crate) fn is_foreign(file: &Path) -> bool {
     file.iter().any(|name| FOREIGN.iter().any(|foreign| name == *foreign))
 }
 
+/// The Markdown files of a repository, without those that git ignores.
+pub(crate) fn markdown_files(top: &Path) -> Result<Vec<PathBuf>, ManifestError> {
+    let Walk { tree, ignored, .. } = walk(top, true, Root::CURRENT)?;
+    Ok(tree.documents.into_iter().filter(|file| !ignored.contains(file)).collect())
+}
+
 pub(super) struct Walk {
     pub(super) tree: Tree,
     /// The files that git ignores.

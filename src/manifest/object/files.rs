@@ -70,6 +70,8 @@ pub(in crate::manifest) struct Tree {
     pub(in crate::manifest) kustomizations: Vec<PathBuf>,
     /// Folders with a `Chart.yaml`, sorted.
     pub(in crate::manifest) charts: Vec<PathBuf>,
+    /// Markdown files, sorted.
+    pub(in crate::manifest) documents: Vec<PathBuf>,
 }
 
 /// Walks a folder.
@@ -101,6 +103,8 @@ pub(in crate::manifest) fn walk_into(top: &Path, root: &Root, takes: impl Fn(&Pa
                 if is_file {
                     tree.files.push(path);
                 }
+            } else if has_extension(&path, &["md", "markdown"]) {
+                tree.documents.push(path);
             }
         }
         if kustomization_in(&folder, root).is_some() {
@@ -113,11 +117,16 @@ pub(in crate::manifest) fn walk_into(top: &Path, root: &Root, takes: impl Fn(&Pa
     tree.files.sort();
     tree.kustomizations.sort();
     tree.charts.sort();
+    tree.documents.sort();
     Ok(tree)
 }
 
 pub(crate) fn is_manifest_name(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension.eq_ignore_ascii_case(known)))
+    has_extension(path, &["yaml", "yml", "json"])
+}
+
+fn has_extension(path: &Path, extensions: &[&str]) -> bool {
+    path.extension().is_some_and(|extension| extensions.iter().any(|known| extension.eq_ignore_ascii_case(known)))
 }
 
 /// The kustomization file of a folder.

@@ -13,6 +13,7 @@ mod dry_run;
 mod gherkin;
 mod guarded;
 mod hints;
+mod init;
 mod invariance;
 mod inventory;
 mod layers;

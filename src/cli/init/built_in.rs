@@ -1,0 +1,165 @@
+//! Finds the documents of the built-in systems by their titles, and the manifests that they are about.
+
+use super::{Found, Problem, links::Links};
+use crate::{
+    base::root::Root,
+    manifest::{
+        guard::real,
+        home_under,
+        inventory::{Kind, markdown_files},
+        kustomization_in, normal, relative,
+    },
+    plan::{
+        built_in::{BuiltIn, BuiltIns},
+        spec::{Document, Markdown},
+    },
+    scenario::selection::home::home,
+};
+use anyhow::Context as _;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+/// The headings that the guarantees of a system cite, by the title of their document.
+type Outlines = BTreeMap<String, BTreeSet<String>>;
+
+/// A built-in system whose documents the repository has.
+pub(super) struct DocumentedSystem<'f> {
+    pub(super) name: &'static str,
+    pub(super) documents: Vec<PathBuf>,
+    pub(super) manifests: Vec<PathBuf>,
+    pub(super) redis: &'f Found<'f>,
+}
+
+impl DocumentedSystem<'_> {
+    pub(super) fn summary(&self) -> String {
+        let documents = listed(&self.documents);
+        format!("The built-in system {} tests the guarantees of {documents} (manifests: {}).", self.name, listed(&self.manifests))
+    }
+
+    pub(super) fn covers(&self, redis: &Found<'_>) -> bool {
+        let is_in_its_tree = redis.paths().iter().all(|path| is_below_any(path, &self.manifests));
+        is_in_its_tree && redis.workload.name == self.redis.workload.name
+    }
+}
+
+pub(super) struct SystemSearch<'f> {
+    pub(super) built_ins: BuiltIns,
+    pub(super) found: &'f [Found<'f>],
+    /// Where the user asked to look.
+    pub(super) paths: &'f [PathBuf],
+}
+
+impl<'f> SystemSearch<'f> {
+    /// The systems of the `named` documents, or else of all below the current folder. Also a remark for each title that gave none.
+    pub(super) fn run(&self, named: &[Markdown]) -> Result<(Vec<DocumentedSystem<'f>>, Vec<String>), Problem> {
+        // What cannot be read may lie outside the paths that the user gave, so it is no error.
+        let files = if named.is_empty() { markdown_files(Path::new(".")).unwrap_or_default() } else { Vec::new() };
+        let unnamed: Vec<Markdown> = files.iter().filter_map(|file| Markdown::read(&normal(file)).ok()).collect();
+        let spare = tempfile::tempdir().context("there is no temporary folder")?;
+        let features = home(spare.path(), Root::CURRENT)?.join("features");
+
+        let mut systems = Vec::new();
+        let mut remarks = Vec::new();
+        for system in self.built_ins.systems() {
+            let outlines = outlines(&features.join(system.name))?;
+            let has_a_title = |document: &&Markdown| outlines.keys().any(|title| document.has_title(title));
+            let titled: Vec<&Markdown> = named.iter().chain(&unnamed).filter(has_a_title).collect();
+            let Some(first) = titled.first() else { continue };
+
+            let documents = self.confirmed(system, &titled, &outlines);
+            match self.redis_of(system, &documents, !named.is_empty()) {
+                Some(redis) => systems.push(DocumentedSystem {
+                    name: system.name,
+                    documents: documents.iter().map(|document| document.path.clone()).collect(),
+                    manifests: self.tree(system, redis),
+                    redis,
+                }),
+                None => remarks.push(format!(
+                    "{} may describe the built-in system {name}. If so, add `{name}: {{manifests: PATH}}` to `systems` in the config file.",
+                    first.path.display(),
+                    name = system.name
+                )),
+            }
+        }
+        Ok((systems, remarks))
+    }
+
+    /// The best document for each title: a second one would make every section ambiguous.
+    /// A heading that only contains the title also needs half of the cited sections, or manifests with the system's name.
+    fn confirmed<'m>(&self, system: &BuiltIn, titled: &[&'m Markdown], outlines: &Outlines) -> Vec<&'m Markdown> {
+        let is_deployed = self.found.iter().any(|redis| is_named_after(redis, system));
+        let mut documents = Vec::new();
+        for (title, headings) in outlines {
+            let sections = |document: &Markdown| headings.iter().filter(|heading| !document.find(heading).is_empty()).count();
+            let is_exact = |document: &Markdown| document.find(title).contains(&0);
+            let candidates = titled.iter().copied().filter(|document| document.has_title(title));
+            let Some(best) = candidates.min_by_key(|document| Reverse((sections(document), is_exact(document)))) else { continue };
+            if is_deployed || is_exact(best) || sections(best) * 2 >= headings.len() {
+                documents.push(best);
+            }
+        }
+        documents
+    }
+
+    /// The Redis with the system's name, or else the one that the documents link, or else the nearest.
+    fn redis_of(&self, system: &BuiltIn, documents: &[&Markdown], are_named: bool) -> Option<&'f Found<'f>> {
+        let document = real(&documents.first()?.path);
+        let links = Links::of(documents.iter().copied());
+        let is_asked_for = are_named || is_below_any(&document, self.paths);
+
+        let mut ranked = Vec::new();
+        for redis in self.found {
+            let has_name = is_named_after(redis, system);
+            let linked = links.count(&redis.files());
+            let is_of_a_system = self.built_ins.systems().any(|other| is_named_after(redis, other));
+            let may_be_meant = !is_of_a_system && (is_asked_for || linked > 0);
+            if has_name || may_be_meant {
+                let is_compose = redis.deployment.candidate.kind == Kind::Compose;
+                let tree = real(&self.tree(system, redis)[0]);
+                let nearness = tree.iter().zip(&document).take_while(|(left, right)| left == right).count();
+                let evidence = (has_name, linked, nearness, redis.usage.connections.len());
+                ranked.push(((is_compose, Reverse(evidence), redis.is_replica), redis));
+            }
+        }
+        ranked.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, redis)| redis)
+    }
+
+    /// For an overlay, the folder that also holds its base, if that folder has the kustomization that the system applies.
+    fn tree(&self, system: &BuiltIn, redis: &Found<'_>) -> Vec<PathBuf> {
+        let candidate = &redis.deployment.candidate;
+        if candidate.kind == Kind::Kustomization {
+            let tree = home_under(candidate.path(), Root::CURRENT);
+            if is_below_any(&tree, self.paths) && kustomization_in(&tree.join(system.entry), Root::CURRENT).is_some() {
+                return vec![relative(&real(Path::new(".")), &real(&tree))];
+            }
+        }
+        redis.paths()
+    }
+}
+
+fn outlines(features: &Path) -> anyhow::Result<Outlines> {
+    let mut outlines = Outlines::new();
+    for guarantee in Document::read_all(features)?.iter().flat_map(|feature| &feature.guarantees) {
+        let Some(citation) = guarantee.citation() else { continue };
+        let Some(title) = citation.document else { continue };
+        outlines.entry(title).or_default().extend(citation.sections.into_iter().map(|section| section.heading));
+    }
+    Ok(outlines)
+}
+
+/// Whether the system's name is a word of its namespace or its path.
+fn is_named_after(redis: &Found<'_>, system: &BuiltIn) -> bool {
+    let text = format!("{} {}", redis.workload.namespace, redis.deployment.candidate.name());
+    text.split(|letter: char| !letter.is_alphanumeric()).any(|word| word.eq_ignore_ascii_case(system.name))
+}
+
+fn listed(paths: &[PathBuf]) -> String {
+    paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")
+}
+
+fn is_below_any(path: &Path, folders: &[PathBuf]) -> bool {
+    folders.iter().any(|folder| real(path).starts_with(real(folder)))
+}

@@ -1,0 +1,48 @@
+//! The CI job of the manual, pinned to the commit that this program was built from.
+
+use crate::{
+    base::build::{COMMIT, ORIGIN},
+    manifest::guard::real,
+};
+use anyhow::Context as _;
+use std::{fmt::Write as _, path::Path};
+
+const MANUAL: &str = include_str!("../../../docs/changes/ci.md");
+const GATE: &str = "redis-conformance gate";
+
+/// The job, below the instructions for it. `config` is the file of `--config`.
+pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
+    let here = real(Path::new("."));
+    let top = here.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&here);
+    let (heading, instruction) = if [top, &here].iter().any(|folder| folder.join(".gitlab-ci.yml").exists()) {
+        ("## GitLab", "Add this to .gitlab-ci.yml")
+    } else {
+        ("## GitHub", "Save this as .github/workflows/redis.yml")
+    };
+    let mut job = documented(heading).context("the manual has no CI job")?.to_owned();
+
+    let mut out = String::from("\n");
+    let pins = [
+        ("<URL>", ORIGIN, "the address from which CI can clone redis-conformance"),
+        ("<COMMIT>", COMMIT, "the full hash of a commit of redis-conformance"),
+    ];
+    for (placeholder, value, meaning) in pins {
+        match value {
+            Some(value) => job = job.replace(placeholder, value),
+            None => writeln!(out, "In the job below, replace {placeholder} with {meaning}.")?,
+        }
+    }
+
+    if let Some(config) = config.map(real) {
+        let from_top = config.strip_prefix(top).unwrap_or(&config).to_string_lossy();
+        job = job.replace(GATE, &format!("{GATE} --config {}", shlex::try_quote(&from_top)?));
+    }
+    write!(out, "{instruction}:\n{job}")?;
+    Ok(out)
+}
+
+fn documented(heading: &str) -> Option<&'static str> {
+    let (_, section) = MANUAL.split_once(heading)?;
+    let (_, block) = section.split_once("```yaml")?;
+    block.split("```").next()
+}
