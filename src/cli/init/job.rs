@@ -32,6 +32,9 @@ pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
             None => writeln!(out, "In the job below, replace {placeholder} with {meaning}.")?,
         }
     }
+    if let Some(commit) = COMMIT {
+        writeln!(out, "The job builds commit {commit}. Push it first if it is only local.")?;
+    }
 
     if let Some(config) = config.map(real) {
         let from_top = config.strip_prefix(top).unwrap_or(&config).to_string_lossy();

@@ -144,6 +144,40 @@ pub(super) fn read(
     Ok([old, new])
 }
 
+/// Declares for the base each built-in system that the change declares, if the base has its manifests.
+/// Its guarantees are the same in both versions, so one that the same change breaks must not count as new.
+pub(super) fn backdate_built_ins(asked: &Request<'_>, versions: &[Version; 2], [old, new]: &mut [Config; 2]) -> Result<(), Problem> {
+    let base = &versions[0];
+    let is_in_base = |path: &&PathBuf| base.in_repository(path).is_some() && base.folder.join(path).exists();
+    let added = new.systems.built_in_names().filter(|name| !old.systems.sources.contains_key(*name));
+    let added: Vec<&String> = added.filter(|name| new.systems.files(name).iter().all(is_in_base)).collect();
+    if added.is_empty() {
+        return Ok(());
+    }
+
+    let files = versions.each_ref().map(|version| version.folder.join(asked.config_file()));
+    let [mut of_base, of_change] = files.each_ref().map(|file| keys_in(file));
+    for name in added {
+        // The base is trusted, so it gets only the keys that choose among its own files.
+        for key in ["manifests", "with", "values", "release", "start"] {
+            if let Some(value) = of_change["systems"][name].get(key) {
+                of_base["systems"][name][key] = value.clone();
+            }
+        }
+        if !old.systems.start.is_empty() {
+            of_base["systems"][name]["start"] = json!([]);
+        }
+    }
+    write(&files[0], &of_base)?;
+    *old = asked.config(base.root())?;
+    Ok(())
+}
+
+/// The keys of a config file; none if this version has no such file.
+pub(super) fn keys_in(file: &Path) -> Value {
+    fs::read_to_string(file).ok().and_then(|text| embedded(&text)).filter(Value::is_object).unwrap_or(json!({}))
+}
+
 /// Lets a change start only the workloads that the `text` of the base's broken config file names, if that limits them.
 fn keep_start(text: &str, old: &mut Config, new: &Config) {
     if !old.systems.sources.is_empty() || !text.contains("start:") {

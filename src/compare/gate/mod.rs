@@ -147,7 +147,8 @@ fn test(
     unused: &configs::Unused,
     changes: &mut Changes,
 ) -> Result<(), Problem> {
-    let configs = configs::read(asked, &versions, unused, changes)?;
+    let mut configs = configs::read(asked, &versions, unused, changes)?;
+    configs::backdate_built_ins(asked, &versions, &mut configs)?;
     applications::choose(asked, &configs, changes)?;
     if asked.what.names.is_empty() && !asked.what.guarantees.is_empty() {
         asked.what.names = systems::with_guarantees(&asked.what, &configs[0], &versions[0])?;

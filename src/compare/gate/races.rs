@@ -87,8 +87,9 @@ fn job_for<'c>(set: &Set, tried: &Tried, races: impl Iterator<Item = &'c Change>
 
     // A scenario with a cause passed only without a crashing container.
     let suspects = scenarios_where(set, tried, 1, |_, result| result.outcome != Outcome::Passed || result.cause.is_some());
+    let edited = rules.scenarios_of(&rules.changed_ids());
     let guarantees: Vec<String> = races.map(|race| race.subject.clone()).collect();
-    let scenarios = &rules.scenarios_of(&guarantees) & &(&suspects | &rules.replaced_scenarios());
+    let scenarios = &rules.scenarios_of(&guarantees) & &(&suspects | &edited);
     Job { kind: JobKind::Scenarios, events: Vec::new(), scenarios: Some(scenarios) }
 }
 

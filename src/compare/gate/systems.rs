@@ -52,11 +52,13 @@ pub(super) fn with_guarantees(what: &Selection, config: &Config, version: &Versi
 /// Refuses a built-in system without manifests in the repository. Its examples are the same in both versions, so nothing could fail.
 pub(super) fn refuse_examples(asked: &Request<'_>, configs: &[Config; 2], version: &Version) -> Result<(), Problem> {
     let given = asked.what.names_given();
+    let has_unknown_ids =
+        given.is_empty() && !asked.what.guarantees.is_empty() && with_guarantees(&asked.what, &configs[1], version)?.is_empty();
     for system in asked.built_ins.systems() {
         let name = system.name;
         let is_named = given.iter().any(|given| given == name);
         let has_its_id = asked.what.guarantees.iter().any(|id| id.trim_start_matches('@').to_uppercase().starts_with(system.id_prefix));
-        let is_meant = is_named || given.is_empty() && has_its_id;
+        let is_meant = is_named || has_unknown_ids && has_its_id;
         if !is_meant || configs.iter().any(|config| config.systems.sources.contains_key(name)) {
             continue;
         }

@@ -186,7 +186,7 @@ impl JobRun<'_> {
         fs::write(&file, old.running.to_yaml()?).context("the old manifests cannot be written")?;
         let from = ["--from".to_owned(), file.display().to_string()];
         let paths: Vec<String> = new.paths.iter().map(|path| version.as_path(path)).collect();
-        let report = self.verify(version, &paths, &options, &[&new.arguments()[..], &from].concat(), 1).await?;
+        let report = self.verify(version, &paths, &options, &[&new.arguments()[..], &from].concat(), self.slots(new)).await?;
 
         let mut report = serde_json::json!(report);
         name_the_base(&mut report, &from[1]);

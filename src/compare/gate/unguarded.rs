@@ -58,7 +58,11 @@ pub(super) fn results<'r>(set: &Set, after: &'r [ScenarioResult]) -> Vec<&'r Sce
 fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<Checked> {
     let is_absent = result.cause.as_ref().is_some_and(|cause| cause.absent);
     let mut parts = match &result.outcome {
-        Outcome::Unsupported { capability: Capability::Program(image), .. } => vec![Checked::Image(image.clone())],
+        Outcome::Unsupported { capability: Capability::Program(image), .. } => {
+            // The events test Redis itself.
+            let named = checked_by_steps(case, result).into_iter().filter(|part| matches!(part, Checked::File(_) | Checked::Object { .. }));
+            named.chain([Checked::Image(image.clone())]).collect()
+        }
         Outcome::Unsupported { capability: Capability::NetworkPolicies, .. } => vec![Checked::NetworkPolicies],
         Outcome::Broken { .. } => checked_by_steps(case, result),
         // A team cannot reword a built-in scenario.
@@ -105,7 +109,7 @@ impl Checked {
     fn digests(&self, state: &State, case: &Case) -> Vec<String> {
         let files = |name: &Path| state.files.iter().filter(|(file, _)| file.ends_with(name)).map(|(_, hash)| hash.clone()).collect();
         let mut all: Vec<String> = match self {
-            Self::File(name) => files(Path::new(name.trim_start_matches("./"))),
+            Self::File(name) => files(Path::new(name.rsplit("./").next().unwrap_or(name))),
             Self::Monitoring => files(Dashboard::file_name()),
             _ => Vec::new(),
         };

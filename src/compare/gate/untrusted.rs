@@ -1,10 +1,9 @@
 //! Keeps a change from running its own programs on this machine: those come from the base.
 
-use super::{diff::reads, request::Request, set::Set, version::Version};
+use super::{configs::keys_in, diff::reads, request::Request, set::Set, version::Version};
 use crate::{
     base::trust::{Confinement, REMEDY, Trust},
     config_file::Config,
-    manifest::embedded,
     scenario::problem::Problem,
     verdicts::change::Changes,
 };
@@ -42,9 +41,7 @@ pub(super) fn confine(
     if name.is_absolute() || !files.iter().any(|file| file.is_file()) {
         return Ok(());
     }
-    let read =
-        |file: &PathBuf| fs::read_to_string(file).ok().and_then(|text| embedded(&text)).filter(Value::is_object).unwrap_or(json!({}));
-    let [mut old, mut new] = files.each_ref().map(read);
+    let [mut old, mut new] = files.each_ref().map(|file| keys_in(file));
     let programs: Vec<Value> = old["images"].as_object().into_iter().flatten().map(|(_, program)| program.clone()).collect();
     let mut held_back = Vec::new();
     // Another image may get a program that the base already runs.

@@ -64,7 +64,7 @@ pub(super) fn coverage(changes: &Changes) -> Vec<String> {
     let mut by_events = BTreeMap::<_, Vec<&String>>::new();
     for not_run in &changes.not_run {
         if not_run.events.is_empty() {
-            left.push(format!("scenarios of {} in {}", not_run.guarantees.join(", "), not_run.system));
+            left.push(format!("some or all scenarios of {} in {}", not_run.guarantees.join(", "), not_run.system));
         } else {
             by_events.entry(not_run.events.join(", ")).or_default().push(&not_run.system);
         }

@@ -33,6 +33,7 @@ fn expect_only_line((_, report): &(Option<i32>, String), words: &str) {
 
 #[rstest]
 #[case("k/base/r.env", "QUORUM=3\n", "two/config: QUORUM: 2 → 3 (k/base/r.env; in ")]
+#[case("k/base/r.env", "QUORUM=https://example.org/Dummy-hook\n", "two/config: QUORUM differs (k/base/r.env; in ")]
 #[case("k/base/r.conf", FORGETS, "two/config: r.conf: appendonly yes → no (k/base/r.conf; in ")]
 #[case("k/base/login.env", "WORD=Dummy-other-8\n", "two/login: WORD differs (k/base/login.env; in ")]
 fn an_edit_of_a_generated_object_is_one_line_for_all_overlays(#[case] file: &str, #[case] text: &str, #[case] words: &str) {

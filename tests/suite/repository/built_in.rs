@@ -48,6 +48,12 @@ fn the_examples_are_never_compared_with_themselves(#[case] arguments: &str, #[ca
 }
 
 #[test]
+fn the_change_that_declares_the_system_is_held_to_it() {
+    let change = "mv ../later.txt ../../redis-conformance.yaml; sed -i s/8001/8009/ REDIS_DATABASE_PATTERN.md";
+    gate("mcp", "rm -r overlays; mv ../../redis-conformance.yaml ../later.txt", change, "--fail-fast").is(1, &["before: MCP-P9"]);
+}
+
+#[test]
 fn a_change_cannot_take_the_system_out_of_the_config_file() {
     gate("agentsmith", "", "echo {} >../../redis-conformance.yaml", "--guarantee BUS-9").is(4, &["BUS-9 is removed"]);
 }

@@ -251,7 +251,7 @@ fn an_interrupted_gate_reports_what_it_has() {
 #[case::another_field("redis s/64mb/32mb/", 0, "not tested, as before: JOB-2")]
 fn a_scenario_without_a_verdict_still_guards_its_subject(#[case] change: &str, #[case] exit: i32, #[case] words: &str) {
     let base = r#"rule 'the field "/spec/template/spec/containers/0/args/5" of the object "StatefulSet/jobs" is a success'"#;
-    gate(base, change, "--guarantee JOB-2").is(exit, &[words]);
+    gate(base, change, "--guarantee JOB-1 --guarantee JOB-2").is(exit, &[words]);
 }
 
 const OVERLAYS: &str = r#"rm redis-conformance.yaml; mkdir east west
@@ -263,8 +263,8 @@ for name in east west; do echo "{namespace: $name, resources: [../k8s]}" >$name/
 #[case::that_names_one_namespace("redis 's/--hz/--replica-announce-ip, jobs.east, &/'", 0, false)]
 fn overlays_in_other_namespaces_share_a_run_and_a_table(#[case] change: &str, #[case] exit: i32, #[case] is_shared: bool) {
     let answer = gate(OVERLAYS, change, "--event container-killed");
-    answer.is(exit, &["\nStatefulSet east/jobs in east; StatefulSet west/jobs in west\n"]);
-    assert_eq!(answer.output.contains("as in east, so they share its run: west."), is_shared, "{}", answer.output);
+    answer.is(exit, &["\nStatefulSet east/jobs in east; StatefulSet default/jobs in k8s; StatefulSet west/jobs in west\n"]);
+    assert_eq!(answer.output.contains("as in east, so they share its run"), is_shared, "{}", answer.output);
 }
 
 const DOCUMENT: &str = "# Jobs

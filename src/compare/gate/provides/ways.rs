@@ -187,7 +187,7 @@ impl Followed<'_> {
     fn is_called(&self) -> bool {
         let open = ways(&self.pair.new, self.new);
         let mut calls = self.pair.new.calls().iter().filter(|call| call.workload != self.new.server.id.workload);
-        calls.any(|call| open.iter().any(|way| call.names(way) && call.port.unwrap_or(way.port) == way.port))
+        calls.any(|call| open.iter().any(|way| call.names(way) && call.port == Some(way.port)))
     }
 
     /// How much it matters that clients no longer find its data; `None` if it keeps none for them.

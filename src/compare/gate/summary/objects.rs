@@ -172,7 +172,8 @@ fn may_be_secret(object: &Object, field: &Field<'_>) -> bool {
     }
 
     // Any variable may hold a secret, whatever its name is.
-    at.contains("/env") && !field.values.into_iter().flatten().filter_map(words).all(|value| is_switch(&value) || is_amount(&value))
+    let is_variable = at.contains("/env") || at.starts_with("/data/") && !field.name.contains(char::is_lowercase);
+    is_variable && !field.values.into_iter().flatten().filter_map(words).all(|value| is_switch(&value) || is_amount(&value))
 }
 
 /// `3`, `200h` or `64mb`.

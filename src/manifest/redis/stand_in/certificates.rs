@@ -27,8 +27,8 @@ pub(crate) struct TlsFile {
     pub(crate) holder: ObjectKey,
     pub(crate) entry: String,
     part: PemPart,
-    /// Empty if only its name shows what it is.
-    setting: &'static str,
+    /// The setting for a server, even if Redis uses the file as a client. Empty if only its name shows what it is.
+    setting: String,
 }
 
 impl TlsFile {
@@ -40,13 +40,13 @@ impl TlsFile {
             let Some((holder, entry)) = server.config.value(setting).and_then(|path| container.source_of_file(path)) else { continue };
             // A setting that names the wrong file must still fail.
             let part = part_by_ending(&entry).unwrap_or(part);
-            all.insert(Self { holder, entry, part, setting });
+            all.insert(Self { holder, entry, part, setting: setting.replace("-client", "") });
         }
 
         for Reference { to, entry, .. } in Reference::all_of(set, &container.workload) {
             let Some(entry) = entry else { continue };
             if !all.iter().any(|known| known.holder == to && known.entry == entry) {
-                all.extend(part_by_name(&entry).map(|part| Self { holder: to, entry, part, setting: "" }));
+                all.extend(part_by_name(&entry).map(|part| Self { holder: to, entry, part, setting: String::new() }));
             }
         }
         all
@@ -83,9 +83,7 @@ pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String
 }
 
 fn container_with_tls<'s>(set: &Index<'s>, server: &Server) -> Option<Container<'s>> {
-    if server.tls.is_none() {
-        return None;
-    }
+    server.tls.as_ref()?;
 
     Workload::of(set.get(&server.id.workload)?)?.containers().find(|container| container.pointer == server.id.pointer)
 }

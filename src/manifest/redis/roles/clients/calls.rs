@@ -65,8 +65,11 @@ fn hosts(command: &Command) -> Vec<(String, Option<u16>)> {
         found.extend(option(&["-u"]).into_iter().flat_map(|url| Address::within(url, false)));
         port = port.or(Some("6379"));
     } else if is_network_tool(command) {
-        found.extend(arguments.iter().flat_map(|word| Address::within(word, true)));
-        port = port.or(arguments.last().map(String::as_str));
+        let subcommands = usize::from(matches!(command.program(), "wait4x" | "getent"));
+        let operands = arguments.iter().skip(subcommands).take_while(|word| *word != "--");
+        found.extend(operands.flat_map(|word| Address::within(word, true)));
+        let host_and_port = arguments.windows(2).find(|pair| !pair[0].starts_with('-') && pair[1].parse::<u16>().is_ok());
+        port = port.or(host_and_port.map(|pair| pair[1].as_str()));
     } else {
         found.extend(command.words.iter().flat_map(|word| Address::within(word, word.to_lowercase().contains("host="))));
     }
@@ -81,6 +84,12 @@ mod tests {
     use crate::manifest::redis::roles::commands_of;
     use proptest::prelude::*;
 
+    #[test]
+    fn a_subcommand_is_no_host() {
+        let commands = commands_of(&["wait4x", "redis", "redis://cache:6379"].map(Into::into));
+        assert_eq!(hosts(&commands[0]), [("cache".to_owned(), Some(6379))]);
+    }
+
     proptest! {
         #![proptest_config(crate::seeded(256))]
 
@@ -90,6 +99,7 @@ mod tests {
                 format!("redis-cli -p {port} -h '{host}' get a:1"),
                 format!("timeout 5 valkey-cli -u redis://:$WORD@{host}:{port}/2 ping"),
                 format!("until nc -z {host} {port}; do sleep 1; done"),
+                format!("nc -w 1 -z {host} {port} -w 2"),
                 format!("dump --from={host}:{port}"),
             ] {
                 let found: Vec<_> = commands_of(&["sh", "-c", &script].map(Into::into)).iter().flat_map(hosts).collect();
