@@ -1,22 +1,15 @@
 //! The files that the scenarios of a system can read. An edit of one makes them run.
 
-use super::{digest::digest, set::Set, side::Side, version::Version};
+use super::{digest::digest, version::Version};
 use crate::{
     manifest::{home_under, inputs::files_below, is_manifest_name, meaning, neighbourhood, normal},
     plan::spec::Property,
     scenario::{case::Subject, monitoring::Dashboard},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    path::PathBuf,
-};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
 /// The digest of each file, by its path from the top of the repository.
 pub(super) type Files = BTreeMap<PathBuf, String>;
-
-/// So many edited files are named.
-const MOST_NAMED: usize = 3;
 
 pub(super) fn files(subject: &Subject, version: &Version) -> Files {
     let is_readable = |file: &PathBuf| file.is_file() && subject.options.trust.admits_path(file);
@@ -67,21 +60,4 @@ fn looked_up(subject: &Subject, version: &Version) -> Vec<PathBuf> {
         files.extend(of_tree().into_iter().filter(|file| file.extension().is_none_or(|extension| extension != "md")));
     }
     files
-}
-
-/// Names the edited files from which no object is made, such as a runbook.
-pub(super) fn describe_edits(set: &Set, sides: &[Side<'_>; 2]) -> Option<String> {
-    let [Some(old), Some(new)] = &set.states else { return None };
-    let is_rendered = |file: &PathBuf| sides.iter().flat_map(|side| side.inputs.values()).any(|inputs| inputs.files.contains(file));
-    let edited = old.files.keys().chain(new.files.keys()).filter(|file| old.files.get(*file) != new.files.get(*file));
-    let edited: BTreeSet<&PathBuf> = edited.filter(|file| !is_rendered(file)).collect();
-    if edited.is_empty() {
-        return None;
-    }
-
-    let mut names: Vec<String> = edited.iter().take(MOST_NAMED).map(|file| file.display().to_string()).collect();
-    if edited.len() > MOST_NAMED {
-        names.push(format!("and {} more", edited.len() - MOST_NAMED));
-    }
-    Some(format!("{}: edited, and read by its scenarios: {}", set.name, names.join(", ")))
 }

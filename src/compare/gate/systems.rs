@@ -1,6 +1,6 @@
 //! The guarantees of the systems of the config file, as sets. [`super::forms`] has their events.
 
-use super::{diff::Diff, gaps::Gap, inputs, request::Request, rules::Rules, set::Set, side::Side, state::State, version::Version};
+use super::{diff::Diff, gaps::Gap, request::Request, rules::Rules, set::Set, side::Side, state::State, version::Version};
 use crate::{
     base::redact::Redactor,
     config_file::Config,
@@ -8,7 +8,13 @@ use crate::{
     scenario::{problem::Problem, run::hiding_definitions, selection::Selection},
     verdicts::change::Changes,
 };
-use std::path::Path;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+/// So many edited files are named.
+const MOST_NAMED: usize = 3;
 
 /// The name of a system in each version that has it.
 pub(super) type Names = [Option<String>; 2];
@@ -108,7 +114,7 @@ pub(super) async fn guarantees(sides: &mut [Side<'_>; 2], names: &Names, diff: &
         changes.leave_out(format!("the guarantees of {} could not run before the change, so their results are new", set.name));
     }
     note_other_manifests(sides, names, changes);
-    changes.changed.extend(inputs::describe_edits(&set, sides));
+    changes.changed.extend(edited_files(&set, sides));
     set.rules = Some(rules(sides, names, &set, changes));
     Ok(set)
 }
@@ -157,6 +163,23 @@ fn features(side: &Side<'_>, name: &str) -> Option<Vec<Document>> {
     }
     let path = Some(&side.config.systems.own.get(name)?.features).filter(|path| side.version.trust.is_inside(path))?;
     Some(Document::read_all_with_remarks(path, side.version.root()).ok()?.0)
+}
+
+/// Names the edited files from which no object is made, such as a runbook.
+fn edited_files(set: &Set, sides: &[Side<'_>; 2]) -> Option<String> {
+    let [Some(old), Some(new)] = &set.states else { return None };
+    let is_rendered = |file: &PathBuf| sides.iter().flat_map(|side| side.inputs.values()).any(|inputs| inputs.files.contains(file));
+    let edited = old.files.keys().chain(new.files.keys()).filter(|file| old.files.get(*file) != new.files.get(*file));
+    let edited: BTreeSet<&PathBuf> = edited.filter(|file| !is_rendered(file)).collect();
+    if edited.is_empty() {
+        return None;
+    }
+
+    let mut names: Vec<String> = edited.iter().take(MOST_NAMED).map(|file| file.display().to_string()).collect();
+    if edited.len() > MOST_NAMED {
+        names.push(format!("and {} more", edited.len() - MOST_NAMED));
+    }
+    Some(format!("{}: edited, and read by its scenarios: {}", set.name, names.join(", ")))
 }
 
 /// A system that is pointed at other files leaves the old ones without guarantees.

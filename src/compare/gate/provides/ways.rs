@@ -187,7 +187,11 @@ impl Followed<'_> {
     fn is_called(&self) -> bool {
         let open = ways(&self.pair.new, self.new);
         let mut calls = self.pair.new.calls().iter().filter(|call| call.workload != self.new.server.id.workload);
-        calls.any(|call| open.iter().any(|way| call.names(way) && call.port == Some(way.port)))
+
+        // A command that does not show its port still uses one of the base.
+        let old = ways(&self.pair.old, self.old);
+        let has_port = |call: &Call, port| call.port.map_or_else(|| old.iter().any(|way| way.port == port), |own| own == port);
+        calls.any(|call| open.iter().any(|way| call.names(way) && has_port(call, way.port)))
     }
 
     /// How much it matters that clients no longer find its data; `None` if it keeps none for them.
