@@ -243,7 +243,7 @@ fn an_interrupted_gate_reports_what_it_has() {
          while read -r line; do [[ $line != 'worse so far in depot: JOB-2' ]] || kill $!; done <../log; wait $!"
     );
     let answer = history(QUICK_AND_ENDLESS, "redis s/900/100/").shell(&script);
-    answer.is(130, &["JOB-2 Scanners", "holds → VIOLATED", "Not run, because the gate ended early: scenarios of JOB-3"]);
+    answer.is(130, &["JOB-2 Scanners", "holds → VIOLATED", "Not run, because the gate ended early: some or all scenarios of JOB-3"]);
 }
 
 #[rstest]
