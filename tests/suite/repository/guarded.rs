@@ -286,8 +286,9 @@ fn a_team_lives_with_the_gate_from_its_first_day() {
     repository.commit();
     repository.shell(merge).passes();
     let init = repository.run("init --document redis.md");
-    let job = init.stdout.lines().find(|line| line.contains("redis-conformance gate ")).expect("a job");
-    let job = format!("GITHUB_BASE_REF=main GITHUB_STEP_SUMMARY=../summary.md\n{job}\ncode=$?; cat ../summary.md; exit $code");
+    let printed = init.stdout.replace("\\\n", "");
+    let job = printed.lines().find_map(|line| Some(&line[line.find("redis-conformance gate ")?..])).expect("a job");
+    let job = format!("BASE=origin/main GITHUB_STEP_SUMMARY=../summary.md\n{job}\ncode=$?; cat ../summary.md; exit $code");
     let changes: [(&str, i32, &[&str]); 11] = [
         ("echo .redis-conformance >.gitignore", 0, &["✅", "REDIS-1 is added", "2 drafts"]),
         (FINISH_DRAFT, 0, &["✅", "REDIS-2 is added"]),
