@@ -31,7 +31,7 @@ pub(super) struct VerdictCache(RefCell<Vec<(String, Results)>>);
 impl VerdictCache {
     /// The verdict of an earlier comparison.
     pub(super) fn read(key: &str) -> Option<Results> {
-        serde_json::from_slice(&fs::read(file(key).ok()?).ok()?).ok()
+        serde_json::from_slice(&fs::read(file(&machine(), key).ok()?).ok()?).ok()
     }
 
     /// Takes a verdict, unless the next run may say more.
@@ -45,11 +45,12 @@ impl VerdictCache {
 
     /// Call it after the last run: each pull changes the images of the machine, and with them the names of the files.
     pub(super) fn save(&self) {
-        for (key, verdict) in self.0.take() {
-            // Without it the next comparison takes longer, and that is all.
-            if let Err(error) = write(&key, &verdict).and_then(|()| shrink()) {
-                tracing::debug!(%error, "a verdict is not kept");
-            }
+        let verdicts = self.0.take();
+        // Without them the next comparison takes longer, and that is all.
+        if !verdicts.is_empty()
+            && let Err(error) = write(&verdicts).and_then(|()| shrink())
+        {
+            tracing::debug!(%error, "verdicts are not kept");
         }
     }
 }
@@ -91,16 +92,20 @@ fn folder() -> io::Result<PathBuf> {
     Ok(cache()?.with_file_name("verdicts"))
 }
 
-fn file(key: &str) -> io::Result<PathBuf> {
-    Ok(folder()?.join(format!("{}.json", digest((machine(), key)))))
+fn file(machine: &impl Hash, key: &str) -> io::Result<PathBuf> {
+    Ok(folder()?.join(format!("{}.json", digest((machine, key)))))
 }
 
-fn write(key: &str, verdict: &Results) -> io::Result<()> {
+fn write(verdicts: &[(String, Results)]) -> io::Result<()> {
     let folder = folder()?;
     fs::create_dir_all(&folder)?;
-    let unfinished = tempfile::NamedTempFile::new_in(&folder)?;
-    serde_json::to_writer(&unfinished, verdict)?;
-    unfinished.persist(file(key)?)?;
+
+    let machine = machine();
+    for (key, verdict) in verdicts {
+        let unfinished = tempfile::NamedTempFile::new_in(&folder)?;
+        fs::write(&unfinished, serde_json::to_vec(verdict)?)?;
+        unfinished.persist(file(&machine, key)?)?;
+    }
     Ok(())
 }
 
