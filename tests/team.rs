@@ -79,6 +79,7 @@ fn main() -> ExitCode {
         each_test_is_listed_in_exactly_one_shard,
         a_shard_runs_only_its_tests,
         the_events_of_a_system_get_its_values,
+        a_built_in_system_gets_the_manifests_of_the_config_file,
         an_empty_dir_fails_with_its_line,
         a_tolerated_loss_is_named,
         a_limit_of_the_target_is_never_a_pass,
@@ -152,6 +153,11 @@ fn the_events_of_a_system_get_its_values() {
     for name in ["local::shop::SHOP-1", "local::k8s::pod-deleted"] {
         expect(&mut team.test(&[name]), 0, &["1 passed; 0 failed"]);
     }
+}
+
+fn a_built_in_system_gets_the_manifests_of_the_config_file() {
+    let team = Team::new("systems: {mcp: {manifests: k8s}}", &REDIS.replace(CLAIM, "emptyDir: {}"));
+    expect(&mut team.test(&["--exact", "local::mcp::MCP-P2"]), 101, &["k8s/redis.yaml", "0 passed; 1 failed"]);
 }
 
 fn a_filter_runs_only_its_test() {
