@@ -168,7 +168,7 @@ fn test(
     let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
     unused.report(&versions, changed, &sets, changes);
 
-    let runs = tried::Runs::new(&versions, &configs, asked);
+    let runs = tried::Runs::new(&versions, &configs, asked, &sets);
     let ended = runtime.block_on(Box::pin(schedule::test(&runs, &sets, cancel, changes)));
     runs.cache.save();
 

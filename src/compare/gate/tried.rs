@@ -38,6 +38,15 @@ pub(super) struct Runs<'r> {
     /// Limits the runs at once. They start in the order in which they ask.
     slots: Semaphore,
     slot_count: usize,
+    has_several_deployments: bool,
+}
+
+/// How much of the machine a run takes.
+#[derive(Clone, Copy)]
+struct MachineShare {
+    slots: usize,
+    /// As `--jobs`; `None` leaves it to the user or the target.
+    pods: Option<usize>,
 }
 
 /// One job on its way.
@@ -82,10 +91,19 @@ impl Tried {
 }
 
 impl<'r> Runs<'r> {
-    pub(super) fn new(versions: &'r [Version; 2], configs: &'r [Config; 2], asked: &'r Request<'r>) -> Self {
+    pub(super) fn new(versions: &'r [Version; 2], configs: &'r [Config; 2], asked: &'r Request<'r>, sets: &[Set]) -> Self {
         // A cluster or a namespace is for one run at a time.
         let slot_count = if asked.what.is_local { (asked.jobs / PODS_PER_SLOT).max(1) } else { 1 };
-        Self { versions, configs, asked, cache: VerdictCache::default(), slots: Semaphore::new(slot_count), slot_count }
+        let has_several_deployments = sets.iter().filter(|set| set.rules.is_none()).count() > 1;
+        Self {
+            versions,
+            configs,
+            asked,
+            cache: VerdictCache::default(),
+            slots: Semaphore::new(slot_count),
+            slot_count,
+            has_several_deployments,
+        }
     }
 }
 
@@ -120,7 +138,7 @@ impl JobRun<'_> {
         } else {
             (vec![state.name.clone()], Vec::new())
         };
-        let mut results = self.verify(version, &names, &options, &arguments, self.slots(state)).await?;
+        let mut results = self.verify(version, &names, &options, &arguments, self.share(state)).await?;
 
         results.scenarios.retain(|scenario| is_of(state, scenario));
         for scenario in &mut results.scenarios {
@@ -149,7 +167,7 @@ impl JobRun<'_> {
         let mut options = self.options_with_events(change);
         options.comparison.scenarios = Some(scenarios);
         options.comparison.features.insert(new.name.clone(), features);
-        let results = self.verify(change, std::slice::from_ref(&new.name), &options, &[], self.slots(new)).await?;
+        let results = self.verify(change, std::slice::from_ref(&new.name), &options, &[], self.share(new)).await?;
 
         let has_replaced = |run: &Results| run.scenarios.iter().any(|result| rules.is_of_replaced(result));
         if has_replaced(before) && !has_replaced(&results) {
@@ -186,7 +204,8 @@ impl JobRun<'_> {
         fs::write(&file, old.running.to_yaml()?).context("the old manifests cannot be written")?;
         let from = ["--from".to_owned(), file.display().to_string()];
         let paths: Vec<String> = new.paths.iter().map(|path| version.as_path(path)).collect();
-        let report = self.verify(version, &paths, &options, &[&new.arguments()[..], &from].concat(), self.slots(new)).await?;
+        let share = MachineShare { slots: 1, pods: None };
+        let report = self.verify(version, &paths, &options, &[&new.arguments()[..], &from].concat(), share).await?;
 
         let mut report = serde_json::json!(report);
         name_the_base(&mut report, &from[1]);
@@ -202,16 +221,24 @@ impl JobRun<'_> {
         !self.job.events.is_empty() && self.job.events.iter().all(|choice| *choice == Choice::One(Event::Upgrade))
     }
 
-    /// How much of the machine the run of one version takes.
-    fn slots(&self, state: &State) -> usize {
+    /// The share of the run of one version.
+    fn share(&self, state: &State) -> MachineShare {
+        let is_single = state.is_single(None);
         let half = self.runs.slot_count / 2;
         let count = self.job.scenarios.as_ref().map_or(usize::MAX, std::collections::BTreeSet::len);
-        match self.job.kind {
+        let slots = match self.job.kind {
             JobKind::FileChecks | JobKind::SharedScenarios => 1,
-            JobKind::Events if state.is_single(None) => 1,
-            JobKind::Events => 2,
+            JobKind::Events if is_single => 1,
+            // Both versions and the upgrade fit side by side.
+            JobKind::Events => (self.runs.slot_count / 3).max(2),
             JobKind::Scenarios | JobKind::LongScenarios | JobKind::CapacityEvents => half.min(count),
-        }
+        };
+
+        // Sentinels and probes use the processors even while a scenario waits, so more sets at once only make each slower.
+        let starts_several_sets = !is_single && slots > 1;
+        let has_neighbours = self.runs.has_several_deployments && slots < self.runs.slot_count;
+        let pods = if starts_several_sets && has_neighbours { Some(slots * PODS_PER_SLOT) } else { None };
+        MachineShare { slots, pods }
     }
 
     fn what(&self, version: &Version) -> Selection {
@@ -231,7 +258,7 @@ impl JobRun<'_> {
 
     fn options(&self, version: &Version, what: &Selection) -> Options {
         let uses = Uses::of(self.set, self.runs.configs);
-        let mut flags = what.options(self.runs.asked.config.as_deref());
+        let mut flags = Selection { jobs: None, ..what.clone() }.options(self.runs.asked.config.as_deref());
         flags.extend((!uses.are_all_caches).then(|| "--all-findings".to_owned()));
         let comparison = Comparison {
             uses: uses.stated,
@@ -259,9 +286,9 @@ impl JobRun<'_> {
         names: &[String],
         options: &Options,
         files: &[String],
-        slots: usize,
+        share: MachineShare,
     ) -> Result<Results, Problem> {
-        let slots = u32::try_from(slots.clamp(1, self.runs.slot_count)).context("--jobs is too large")?;
+        let slots = u32::try_from(share.slots.clamp(1, self.runs.slot_count)).context("--jobs is too large")?;
         let _permit = self.runs.slots.acquire_many(slots).await.context("no run can start")?;
         if self.stop.is_cancelled() {
             return Err(Problem::interrupted());
@@ -270,9 +297,13 @@ impl JobRun<'_> {
         // A comparison must not depend on timing, so the limits of the config file are left out.
         let what = self.what(version);
         let own = ["--evidence", &what.evidence.display().to_string(), "--no-config-limits", "--"].map(str::to_owned);
+        let jobs = match share.pods.or(what.jobs.map(usize::from)) {
+            Some(pods) => vec![format!("--jobs={pods}")],
+            None => Vec::new(),
+        };
         let call = Call {
             request: protocol::Request::Compare(options.comparison.clone()),
-            arguments: &[&options.flags[..], files, &own, names].concat(),
+            arguments: &[&options.flags[..], files, &jobs, &own, names].concat(),
             folder: &version.folder,
             trust: &what.trust,
             shows_log: false,
