@@ -144,13 +144,12 @@ pub(super) fn read(
     Ok([old, new])
 }
 
-/// Declares for the base each built-in system that the change declares, if the base has its manifests.
-/// Its guarantees are the same in both versions, so one that the same change breaks must not count as new.
+/// Declares for the base each built-in system that the change declares, if the same entry can be used there.
+/// Its guarantees are the same in both versions, so only those that the change breaks must block it.
 pub(super) fn backdate_built_ins(asked: &Request<'_>, versions: &[Version; 2], [old, new]: &mut [Config; 2]) -> Result<(), Problem> {
     let base = &versions[0];
-    let is_in_base = |path: &&PathBuf| base.in_repository(path).is_some() && base.folder.join(path).exists();
     let added = new.systems.built_in_names().filter(|name| !old.systems.sources.contains_key(*name));
-    let added: Vec<&String> = added.filter(|name| new.systems.files(name).iter().all(is_in_base)).collect();
+    let added: Vec<&String> = added.filter(|name| chooses_only_files_of(base, name, new)).collect();
     if added.is_empty() {
         return Ok(());
     }
@@ -158,8 +157,7 @@ pub(super) fn backdate_built_ins(asked: &Request<'_>, versions: &[Version; 2], [
     let files = versions.each_ref().map(|version| version.folder.join(asked.config_file()));
     let [mut of_base, of_change] = files.each_ref().map(|file| keys_in(file));
     for name in added {
-        // The base is trusted, so it gets only the keys that choose among its own files.
-        for key in ["manifests", "with", "values", "release", "start"] {
+        for key in ["manifests", "with", "values", "release", "release-name", "release-namespace", "variants", "start"] {
             if let Some(value) = of_change["systems"][name].get(key) {
                 of_base["systems"][name][key] = value.clone();
             }
@@ -171,6 +169,13 @@ pub(super) fn backdate_built_ins(asked: &Request<'_>, versions: &[Version; 2], [
     write(&files[0], &of_base)?;
     *old = asked.config(base.root())?;
     Ok(())
+}
+
+/// The base is trusted, so the change must not give it values or another chart.
+fn chooses_only_files_of(base: &Version, system: &str, config: &Config) -> bool {
+    let is_in_base = |path: &&PathBuf| base.in_repository(path).is_some() && base.folder.join(path).exists();
+    let mut sources = config.systems.variants[system].values().chain([&config.systems.sources[system]]);
+    sources.all(|source| source.set.is_empty() && source.version.is_none()) && config.systems.files(system).iter().all(is_in_base)
 }
 
 /// The keys of a config file; none if this version has no such file.

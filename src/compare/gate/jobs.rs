@@ -65,8 +65,13 @@ fn of_events(set: &Set, asked: &Request<'_>) -> Vec<Job> {
 
 fn of_scenarios(set: &Set, rules: &Rules, asked: &Request<'_>) -> Vec<Job> {
     let is_split = asked.what.is_local && asked.events.is_empty();
+    let cases = set.cases();
+
+    // The base may have a selected Rule under another id.
+    let ids: Vec<String> = cases.iter().map(|case| case.guarantee.clone()).filter(|id| asked.what.takes(id)).collect();
+    let followed = rules.scenarios_of(&ids);
     let mut kinds = BTreeMap::new();
-    for case in set.cases().iter().filter(|case| asked.what.takes(&case.guarantee)) {
+    for case in cases.iter().filter(|case| asked.what.takes(&case.guarantee) || followed.contains(&case.scenario.fingerprint())) {
         kinds.insert(case.scenario.fingerprint(), if is_split { kind_of(case) } else { JobKind::Scenarios });
     }
 

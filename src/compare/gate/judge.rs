@@ -130,7 +130,9 @@ fn names_of(set: &str, config: &Config) -> Vec<PathBuf> {
 
 /// Says which Rules of a system did not run. They block nothing if something else has tested the changed Redis.
 fn add_untested_rules(set: &Set, [_, after, _]: &[Results; 3], asked: &Request<'_>, changes: &mut Changes) {
-    if !set.has_guarantees() {
+    let documents = set.states.iter().flatten().flat_map(|state| &state.rendered.subject.system.documents);
+    let is_selected = documents.flat_map(|document| &document.guarantees).any(|guarantee| asked.what.takes(&guarantee.id));
+    if !set.has_guarantees() || !is_selected {
         return;
     }
     let name = &set.name;
@@ -150,7 +152,7 @@ fn add_untested_rules(set: &Set, [_, after, _]: &[Results; 3], asked: &Request<'
     }
 }
 
-/// The first Rules of a system may fail, unless the change `alters_redis` and so may be the cause.
+/// The first Rules of a system may fail, unless the change may be the cause: it `alters_redis`, or the files of a built-in system.
 fn compare(set: &Set, configs: &[Config; 2], tried: Tried, alters_redis: bool, changes: &mut Changes) {
     let [mut before, mut after, mut upgrade] = tried.results.map(Results::into_verdict);
     let mut replaced = tried.replaced.into_verdict();
@@ -168,7 +170,8 @@ fn compare(set: &Set, configs: &[Config; 2], tried: Tried, alters_redis: bool, c
         }
         rules.align(&mut before, &mut after, &mut replaced);
     }
-    let new_must_hold = set.rules.is_some() && (set.states[0].is_some() || alters_redis);
+    let may_be_the_cause = alters_redis || set.edits_undeclared_built_in;
+    let new_must_hold = set.rules.is_some() && (set.states[0].is_some() || may_be_the_cause);
     changes.add_guarantees(&set.name, &GuaranteeRuns { before: &before, after: &after, replaced: &replaced, new_must_hold });
     changes.add_upgrade(&set.name, &before, &upgrade);
     let fails = |index: &usize| {

@@ -45,6 +45,7 @@ use anyhow::Context as _;
 pub(crate) use request::Request;
 use set::Set;
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     thread,
 };
@@ -151,7 +152,11 @@ fn test(
     configs::backdate_built_ins(asked, &versions, &mut configs)?;
     applications::choose(asked, &configs, changes)?;
     if asked.what.names.is_empty() && !asked.what.guarantees.is_empty() {
-        asked.what.names = systems::with_guarantees(&asked.what, &configs[0], &versions[0])?;
+        let mut names = BTreeSet::new();
+        for (config, version) in configs.iter().zip(&versions) {
+            names.extend(systems::with_guarantees(&asked.what, config, version)?);
+        }
+        asked.what.names = Vec::from_iter(names);
     }
     let asked = &*asked;
     systems::refuse_examples(asked, &configs, &versions[1])?;

@@ -23,6 +23,8 @@ pub(super) struct Set {
     pub(super) is_unpaired: bool,
     /// It is a kustomization or has releases, so files can drop out of it and stay where they are.
     pub(super) applies_others: bool,
+    /// It is a built-in system that cannot run at the base, and the change edits the manifests that it had there.
+    pub(super) edits_undeclared_built_in: bool,
     /// What the change takes away, even if the objects are equal.
     pub(super) losses: Vec<Loss>,
     /// Only the guarantees of a system have them. Its events are other sets.

@@ -53,6 +53,7 @@ pub(super) async fn sets(
     systems::check_documents(&sides, changes)?;
     let systems = systems::follow(&mut sides);
     releases::render(&mut sides, &diff).await;
+    systems::check_guarantees(&sides, &systems)?;
     let mut of_systems = Vec::new();
     for names in &systems {
         let guarantees = systems::guarantees(&mut sides, names, &diff, changes).await?;

@@ -191,6 +191,12 @@ impl<'a> Side<'a> {
         if let Some(path) = self.config.systems.files(name).into_iter().find(is_refused) {
             return Err(anyhow::anyhow!(what.trust.refuse_path(path)).into());
         }
+
+        // A selected guarantee may belong to another system, or to the other version.
+        let mut what = what.clone();
+        if self.config.systems.sources.contains_key(name) {
+            what.guarantees.clear();
+        }
         let subject = what.subject_of(name, &self.config, &self.version.program)?;
         let subject = subject.ok_or_else(|| Problem::usage(format!("{name} names nothing to test")))?;
         record_scripts(&subject.system, &what.trust);

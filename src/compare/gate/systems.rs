@@ -1,12 +1,22 @@
 //! The guarantees of the systems of the config file, as sets. [`super::forms`] has their events.
 
-use super::{diff::Diff, gaps::Gap, request::Request, rules::Rules, set::Set, side::Side, state::State, version::Version};
+use super::{
+    diff::{Diff, reads},
+    gaps::Gap,
+    request::Request,
+    rules::Rules,
+    set::Set,
+    side::Side,
+    state::State,
+    version::Version,
+};
 use crate::{
     base::redact::Redactor,
     config_file::Config,
+    manifest::is_manifest_name,
     plan::spec::{Document, Markdown},
     scenario::{problem::Problem, run::hiding_definitions, selection::Selection},
-    verdicts::change::Changes,
+    verdicts::{change::Changes, is_generic},
 };
 use std::{
     collections::BTreeSet,
@@ -58,13 +68,11 @@ pub(super) fn with_guarantees(what: &Selection, config: &Config, version: &Versi
 /// Refuses a built-in system without manifests in the repository. Its examples are the same in both versions, so nothing could fail.
 pub(super) fn refuse_examples(asked: &Request<'_>, configs: &[Config; 2], version: &Version) -> Result<(), Problem> {
     let given = asked.what.names_given();
-    let has_unknown_ids =
-        given.is_empty() && !asked.what.guarantees.is_empty() && with_guarantees(&asked.what, &configs[1], version)?.is_empty();
     for system in asked.built_ins.systems() {
         let name = system.name;
         let is_named = given.iter().any(|given| given == name);
         let has_its_id = asked.what.guarantees.iter().any(|id| id.trim_start_matches('@').to_uppercase().starts_with(system.id_prefix));
-        let is_meant = is_named || has_unknown_ids && has_its_id;
+        let is_meant = is_named || given.is_empty() && has_its_id;
         if !is_meant || configs.iter().any(|config| config.systems.sources.contains_key(name)) {
             continue;
         }
@@ -79,6 +87,31 @@ pub(super) fn refuse_examples(asked: &Request<'_>, configs: &[Config; 2], versio
         )));
     }
     Ok(())
+}
+
+/// Refuses a `--guarantee` that no system has in either version. It may be in one that cannot be read, which is reported as such.
+pub(super) fn check_guarantees(sides: &[Side<'_>; 2], systems: &[Names]) -> Result<(), Problem> {
+    let mut all = Vec::new();
+    for names in systems {
+        for (side, name) in sides.iter().zip(names) {
+            match name.as_ref().map(|name| &side.rendered[name]) {
+                Some(Ok(rendered)) => all.push(&rendered.subject.system),
+                Some(Err(_)) if side.version.side == 1 => return Ok(()),
+                Some(Err(_)) | None => {}
+            }
+        }
+    }
+    if all.is_empty() {
+        return Ok(());
+    }
+
+    let labels: Vec<String> = systems.iter().map(label).collect();
+    let mut what = sides[0].asked.what.clone();
+    let has_only_systems = !what.names.is_empty() && what.names.iter().all(|name| labels.contains(name));
+    if !has_only_systems {
+        what.guarantees.retain(|id| !is_generic(&id.trim_start_matches('@').to_uppercase()));
+    }
+    what.check_guarantees(&labels, all.into_iter())
 }
 
 /// The name that the report uses.
@@ -113,10 +146,36 @@ pub(super) async fn guarantees(sides: &mut [Side<'_>; 2], names: &Names, diff: &
         set.gaps[0].clear();
         changes.leave_out(format!("the guarantees of {} could not run before the change, so their results are new", set.name));
     }
+    set.edits_undeclared_built_in = edits_undeclared_built_in(&set, sides, diff);
     note_other_manifests(sides, names, changes);
     changes.changed.extend(edited_files(&set, sides));
     set.rules = Some(rules(sides, names, &set, changes));
     Ok(set)
+}
+
+fn edits_undeclared_built_in(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> bool {
+    let [base, change] = sides;
+    let [None, Some(state)] = &set.states else { return false };
+    let is_built_in = change.config.systems.built_in_names().any(|name| *name == set.name);
+    if !is_built_in || base.config.systems.sources.contains_key(&set.name) {
+        return false;
+    }
+
+    // The system may have had a manifest that the change removes or moves.
+    if diff.edited.iter().any(|file| is_manifest_name(file) && !change.version.top.join(file).exists()) {
+        return true;
+    }
+
+    let had_manifests = set.sources.iter().any(|file| base.version.top.join(file).is_file());
+    let declaration = files_of_declaration(&set.name, sides);
+    had_manifests && diff.edited.difference(&declaration).any(|file| reads(&set.sources, file) || state.files.contains_key(file))
+}
+
+/// The config file, and the new files that the entry of a system names under `with` and `values`.
+fn files_of_declaration(system: &str, [base, change]: &[Side<'_>; 2]) -> BTreeSet<PathBuf> {
+    let source = &change.config.systems.sources[system];
+    let named = source.with.iter().chain(&source.values).filter_map(|file| change.version.in_repository(file));
+    named.filter(|file| !base.version.top.join(file).exists()).chain(change.version.in_repository(change.asked.config_file())).collect()
 }
 
 /// Makes a system unreadable if one of its definitions hides a built-in step, as `verify` does.

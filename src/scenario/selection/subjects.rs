@@ -19,7 +19,7 @@ use crate::{
     },
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -156,12 +156,16 @@ impl Selection {
         let home = home(spare, self.trust.root())?;
         let systems: Vec<Chosen> = names.iter().map(|name| self.system(name, config, &home)).collect::<Result<_, _>>()?;
         systems.iter().try_for_each(|(system, _)| check_exemptions(system, config))?;
-        let ids: Vec<&str> = systems
-            .iter()
-            .flat_map(|(system, _)| &system.documents)
-            .flat_map(|document| &document.guarantees)
-            .map(|guarantee| guarantee.id.as_str())
-            .collect();
+        self.check_guarantees(&names, systems.iter().map(|(system, _)| system))?;
+        Ok(systems)
+    }
+
+    /// Refuses a selected guarantee that none of these systems has.
+    pub(crate) fn check_guarantees<'s>(&self, names: &[String], systems: impl Iterator<Item = &'s System>) -> Result<(), Problem> {
+        let guarantees = systems.flat_map(|system| &system.documents).flat_map(|document| &document.guarantees);
+        let mut seen = BTreeSet::new();
+        let ids: Vec<&str> = guarantees.map(|guarantee| guarantee.id.as_str()).filter(|id| seen.insert(*id)).collect();
+
         for wanted in &self.guarantees {
             let wanted = wanted.trim_start_matches('@');
             if !ids.iter().any(|id| id.eq_ignore_ascii_case(wanted)) {
@@ -170,7 +174,7 @@ impl Selection {
                 return Err(Problem::usage(format!("{} has no guarantee {wanted}; {hint}", names.join(" and "))));
             }
         }
-        Ok(systems)
+        Ok(())
     }
 
     fn system(&self, name: &str, config: &Config, home: &Path) -> Result<Chosen, Problem> {

@@ -30,7 +30,10 @@ impl Changes {
         for change in of_guarantee.filter(|change| change.turn > Turn::Unknown) {
             change.turn = Turn::Unknown;
             change.after = Some(Found::Standing(result.outcome.standing()));
-            change.before = change.before.and(change.after);
+            // Its other scenarios may hold, but this one had no verdict at the base either.
+            if change.before.is_some_and(|before| !before.is_bad()) {
+                change.before = change.after;
+            }
             change.why = vec![format!("the change edits what it checks, and it cannot run: {}", result.first_line())];
         }
     }

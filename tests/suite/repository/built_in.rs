@@ -6,6 +6,7 @@ use rstest::rstest;
 const NODE_PORT: &str = "sed -i s/ClusterIP/NodePort/ base/redis/service.yaml";
 const EMPTY_DIR: &str = "sed -i '/persistentVolumeClaim:/{N;s/persistentVolumeClaim:.*/emptyDir: {}/}' base/redis-service.yaml";
 const LATE_ALERT: &str = "sed -i '0,/for: 5m/s//for: 50m/' base/monitoring/rules.yaml";
+const WRONG_PORT: &str = "sed -i s/8001/8009/ REDIS_DATABASE_PATTERN.md";
 const NO_OVERLAYS: &str = "rm -r overlays";
 
 /// Commits a copy of the examples after the edit `base`, and then the `change`. Both run in the folder of the manifests.
@@ -47,10 +48,30 @@ fn the_examples_are_never_compared_with_themselves(#[case] arguments: &str, #[ca
     gate("agentsmith", "rm ../../redis-conformance.yaml", NODE_PORT, arguments).is(exit, &[words]);
 }
 
-#[test]
-fn the_change_that_declares_the_system_is_held_to_it() {
-    let change = "mv ../later.txt ../../redis-conformance.yaml; sed -i s/8001/8009/ REDIS_DATABASE_PATTERN.md";
-    gate("mcp", "rm -r overlays; mv ../../redis-conformance.yaml ../later.txt", change, "--fail-fast").is(1, &["before: MCP-P9"]);
+#[rstest]
+#[case::plainly("k8s/mcp", "", WRONG_PORT, 1)]
+#[case::with_a_new_file("k8s/mcp, with: extra.yaml", "", WRONG_PORT, 1)]
+#[case::and_moves_it("k8s/moved", "", &format!("{WRONG_PORT}; mv ../mcp ../moved"), 1)]
+#[case::but_not_to_an_old_violation("k8s/mcp, with: extra.yaml", WRONG_PORT, "", 0)]
+fn the_change_that_declares_the_system_is_held_to_it(#[case] entry: &str, #[case] base: &str, #[case] edit: &str, #[case] exit: i32) {
+    let change = format!(
+        "echo 'systems: {{mcp: {{manifests: {entry}}}}}' >../../redis-conformance.yaml
+         echo '{{apiVersion: v1, kind: ConfigMap, metadata: {{name: extra}}}}' >../../extra.yaml
+         {edit}"
+    );
+    let base = format!("rm -r overlays ../../redis-conformance.yaml; {base}");
+    gate("mcp", &base, &change, "--guarantee MCP-P9").is(exit, &["MCP-P9", "8009"]);
+}
+
+#[rstest]
+#[case::of_one("agentsmith mcp --guarantee MCP-P2", 0, "as good as before")]
+#[case::of_both("--guarantee BUS-9 --guarantee MCP-P2", 1, "worse than before: BUS-9")]
+#[case::of_none("agentsmith mcp --guarantee BUS-99", 2, "has no guarantee BUS-99")]
+fn a_selected_guarantee_need_not_be_in_every_system(#[case] arguments: &str, #[case] exit: i32, #[case] words: &str) {
+    let examples = env!("CARGO_MANIFEST_DIR");
+    let base =
+        format!("cp -R '{examples}/k8s/mcp' ..; rm -r ../*/overlays; echo '  mcp: {{manifests: k8s/mcp}}' >>../../redis-conformance.yaml");
+    gate("agentsmith", &base, &format!("{NODE_PORT}; sed -i s/100m/150m/ ../mcp/base/redis-service.yaml"), arguments).is(exit, &[words]);
 }
 
 #[test]

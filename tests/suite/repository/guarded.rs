@@ -102,9 +102,13 @@ fn the_files_decide(#[case] change: &str, #[case] exit: i32, #[case] words: &str
     assert!(!answer.output.contains("before and after the change"), "{}", answer.output);
 }
 
-#[test]
-fn an_id_selects_its_system() {
-    gate("", "redis s/900/800/", "--guarantee JOB-1").is(0, &["nothing got worse"]);
+#[rstest]
+#[case::in_both_versions("", "redis s/900/800/", "JOB-1", 0, "nothing got worse")]
+#[case::a_new_one("", "redis s/900/800/; rule 'Redis admits 9 clients'", "JOB-2", 0, "nothing got worse")]
+#[case::renumbered_and_weakened("", "redis s/900/450/; feature 's/500/450/; s/JOB-1/JOB-7/'", "JOB-7", 1, "scenario of the base")]
+#[case::misspelt_after_a_repair("feature s/@JOB-1/@job/", "feature s/@job/@JOB-1/", "JOB-11", 2, "has no guarantee JOB-11")]
+fn an_id_selects_its_system(#[case] base: &str, #[case] change: &str, #[case] id: &str, #[case] exit: i32, #[case] words: &str) {
+    gate(base, change, &format!("--guarantee {id}")).is(exit, &[words]);
 }
 
 #[rstest]
