@@ -128,6 +128,7 @@ impl Stream<'_> {
                 let undone = entries.iter().find(|id| group.pending.contains(id)).map(|id| format!("entry {id} is pending again"));
                 undone.or_else(|| self.missing(entries))
             }
+            (WriteKind::Group { .. }, Some(_)) if self.was_created_again(write) => Some("a client had to create it again".to_owned()),
             (WriteKind::Group { .. } | WriteKind::Set { .. } | WriteKind::Add { .. }, Some(_)) => None,
         };
         match (&write.fate, fault) {
@@ -137,6 +138,21 @@ impl Stream<'_> {
             (Fate::Acknowledged, None) => judge.kept(),
             (Fate::Acknowledged, Some(fault)) => judge.lost(write, format!("{} was acknowledged, {fault}", describe(&write.kind))),
         }
+    }
+
+    /// Whether the group that is there comes from a later write than this one, whose stream was lost.
+    fn was_created_again(&self, creation: &Write) -> bool {
+        let is_of_same_redis = |write: &Write| write.run_id.is_some() && write.run_id == creation.run_id;
+        for write in self.writes.iter().filter(|write| write.sent_unix_ns > creation.sent_unix_ns) {
+            match (&write.kind, &write.fate) {
+                (WriteKind::Add { entry: Some(id), .. }, _) if is_of_same_redis(write) && self.contents.contains_key(id) => {
+                    return false;
+                }
+                (kind, Fate::Acknowledged | Fate::Unknown { .. }) if *kind == creation.kind => return true,
+                _ => {}
+            }
+        }
+        false
     }
 
     fn not_delivered(&self, entries: &[EntryId], group: &Group, lists: &Lists, may_be_settled: bool) -> Option<String> {
