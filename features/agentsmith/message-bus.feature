@@ -126,7 +126,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
       When Redis is frozen
       Then the pod leaves the Service within the time that its readiness probe allows
       And the container is restarted within the time that its liveness probe and grace period allow
-      And Redis is ready within 60 seconds
+      And Redis is ready within the time that its probes and grace period allow
 
   @BUS-8
   Rule: Redis runs as user 999, never as root, and cannot gain privileges

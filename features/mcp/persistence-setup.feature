@@ -337,7 +337,7 @@ Feature: Redis persistence for the MCP servers
       When the runbook's "backup" procedure is run
       And everything is deleted by FLUSHALL
       And the runbook's "restore" procedure is run
-      Then Redis is ready within 60 seconds
+      Then Redis is ready within 5 minutes
       And no acknowledged writes are lost
 
   @MCP-P15

@@ -26,6 +26,8 @@ pub(crate) enum Kind {
     OwnProgram,
     /// An object that no file holds was made, or one was changed to fit the cluster.
     Invented,
+    /// A check has shown less than its words say. The subject is the phrase for the line of the guarantee.
+    Caveat,
     /// A field or a limit is not enforced.
     Ignored,
     Added,

@@ -3,6 +3,7 @@
 pub(crate) mod capacity;
 pub(crate) mod check;
 pub(crate) mod deployment;
+pub(crate) mod effect;
 pub(crate) mod events;
 pub(crate) mod fault;
 pub(crate) mod injectors;

@@ -272,6 +272,10 @@ pub(crate) struct Shard {
 }
 
 impl Shard {
+    pub(crate) fn snapshot_path(&self) -> String {
+        format!("{}/{}", self.persistence.directory, self.data_files()[0])
+    }
+
     /// The names of the snapshot, of the folder of append-only files, and of the append-only file before Redis 7.
     pub(super) fn data_files(&self) -> [&str; 3] {
         [("dbfilename", "dump.rdb"), ("appenddirname", "appendonlydir"), ("appendfilename", "appendonly.aof")]

@@ -34,6 +34,7 @@ impl Qualifier {
         let phrase = match record.kind {
             _ if record.effect == Effect::Narrows => return Self::NotAsked { member: subject, reason },
             Kind::Added => return Self::Added { what: subject },
+            Kind::Caveat => subject,
             Kind::WithoutContainer => return Self::WithoutContainer { container: subject },
             Kind::RepairedCopy => return Self::RepairedCopy,
             Kind::Shortened => return Self::Shortened { by: subject },

@@ -26,6 +26,10 @@ pub(crate) enum Property {
 
     /// It breaks something on purpose.
     InjectsFault,
+    /// It ends a lasting fault.
+    Heals,
+    /// It applies manifests, perhaps over a running deployment, and does not wait for them.
+    AppliesManifests,
     /// It injects the event that its first argument names.
     InjectsEvent,
     /// It injects only the last fault of that event.
@@ -67,6 +71,8 @@ pub(crate) enum Property {
     ReadsMonitoring,
     /// It gives a metric a value for the alerts.
     StatesMetric,
+    /// It reads back the acknowledged writes from a backup.
+    ChecksBackup,
     /// It checks a restore, so clients must write after the backup.
     ChecksRestore,
     /// Its first argument is the time whose writes may be lost, so some must be older at the fault.

@@ -4,7 +4,7 @@ use crate::{
     base::assumption::Assumption,
     scenario::{
         case::{Case, Crash, DEPLOYS},
-        steps::{Failure, Step, World, recommendations, stage::assumed, survival::whole_run},
+        steps::{Failure, Step, World, faults::milder, recommendations, stage::assumed, survival::whole_run},
     },
     verdicts::{Qualifier, ScenarioResult},
 };
@@ -45,6 +45,7 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
     }
 
     // Was every member asked, and what else did the run assume?
+    Box::pin(milder::qualify_pass(world)).await?;
     let qualifiers = assumed::hold_pass(&world.stage)?;
     Ok(Tick { qualifiers, crash })
 }

@@ -18,7 +18,7 @@ async fn clients_have_written_to_it(world: &mut World) -> Step {
 #[then(expr = "Redis is ready again within {int} seconds")]
 async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
     world.premise_of_change();
-    faults::is_ready_within(world, Duration::from_secs(seconds), "the document").await
+    faults::is_ready_within(world, Duration::from_secs(seconds)).await
 }
 
 declare!(every_write_is_still_there: ChecksWrites);

@@ -7,9 +7,9 @@ use crate::{
     },
     plan::spec::{Property, declare},
     scenario::steps::{
-        Failure, Premise, Step, World,
+        Failure, Premise, Step, World, backup,
         client_pods::client_or_new,
-        faults::{Persistence, REAL_TIME, RECONNECT},
+        faults::{Persistence, REAL_TIME, RECONNECT, await_delayed_refusal, milder, watch::updated_run},
         stage::admission::admit_clients,
         survival::{diagnose, recovered_run, unless_stalled},
         words,
@@ -17,7 +17,7 @@ use crate::{
     survival::{
         observation::Settling,
         run,
-        run::Run,
+        run::{Goal, Run},
         traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply},
         view::ProblemKind,
     },
@@ -43,6 +43,8 @@ pub(super) struct Data {
     pub(super) passing: Vec<TempPath>,
     /// Each step that writes: its index, and when its first writes were acknowledged.
     written: Vec<(usize, u64)>,
+    /// The index of the step that started the clients that keep writing.
+    writing_since: usize,
     /// The databases that these steps wrote to.
     databases: BTreeSet<u32>,
     /// The smallest bound on the loss that a fault has waited for, since the last check of such a bound.
@@ -70,6 +72,9 @@ struct Shortened {
 
 /// Writes reach the append-only file and the replicas within this time.
 const SETTLED: Duration = Duration::from_secs(2);
+
+/// The most writes of one step that are recorded, which is much slower than a pipeline.
+const MOST_RECORDED: u64 = 100_000;
 
 /// The time on the clock of the clients.
 fn now_unix_ns() -> u64 {
@@ -158,6 +163,8 @@ impl World {
 
     /// Waits for recovery, as far as lasting faults allow, and compares the writes with what the masters have.
     pub(super) async fn comparison(&mut self) -> Step<(Ledger, Comparison)> {
+        milder::require_finished_rollout(self).await?;
+        updated_run(self).await?;
         let run = recovered_run(self).await?;
         if run.has_faults() && !run.has_lasting_fault() {
             // A master that returns may still wipe the data.
@@ -170,6 +177,7 @@ impl World {
 
     /// Stops the clients and compares the writes with what the masters have at this moment.
     pub(super) async fn read_back(&mut self, run: &Run) -> Step<(Ledger, Comparison)> {
+        self.record_faults(run);
         let (mut comparison, in_flight) = run.read_back().await?;
         let view = run.view();
         let after = run.observation.borrow_mut().after.get_or_insert_with(|| Settling { view, ..Settling::default() }).clone();
@@ -193,12 +201,13 @@ impl World {
     /// Stops the clients. Fails if they could not write for longer than this after any fault.
     pub(super) async fn outage_is_within(&mut self, limit: Duration) -> Step {
         let (ledger, run) = (self.ledger().await?, self.run().await?);
-        let (faults, first) = (self.faults_unix_ns(), ledger.writes.first().map(|write| write.sent_unix_ns));
+        let (faults, first) = (possible_faults_unix_ns(self), ledger.writes.first().map(|write| write.sent_unix_ns));
         let wrote_during = |fault: &u64| first < Some(*fault) && ledger.writes.iter().any(|write| write.answered_unix_ns > *fault);
         if !run.has_own_clients() || !faults.last().is_some_and(wrote_during) {
             return Err(Failure::broken("this step needs a fault after: Given clients keep writing keys"));
         }
-        let (time, has_ended) = self.longest_outage(&run).map_or((Duration::ZERO, true), |outage| (outage.span.time(), outage.recovered));
+        let (time, has_ended) =
+            self.longest_outage(&run, &faults).map_or((Duration::ZERO, true), |outage| (outage.span.time(), outage.recovered));
         let seen = format!("clients could not write for {:.2} s", time.as_secs_f64());
         if !has_ended {
             let reason = ledger.outage().map(|failed| format!(": {}", failed.reason)).unwrap_or_default();
@@ -212,6 +221,18 @@ impl World {
     }
 }
 
+/// When each fault began. The first command or variant since the writes began counts too: it may hold up clients and end no process.
+fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
+    let mut faults = world.faults_unix_ns();
+    if let Some(acted) = world.fault.first_action_since(world.data.writing_since) {
+        let at = now_unix_ns().saturating_sub(u64::try_from(acted.elapsed().as_nanos()).unwrap_or(u64::MAX));
+        if faults.first().is_none_or(|first| at < *first) {
+            faults.insert(0, at);
+        }
+    }
+    faults
+}
+
 /// Sends `count` commands to the master, which must acknowledge all.
 pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u64) -> Step {
     let endpoint = world.endpoint(database).await?;
@@ -220,12 +241,16 @@ pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u6
 }
 
 pub(crate) async fn write_data(world: &mut World, data: run::Data) -> Step {
+    write_and_record(world, data, run::WRITES).await
+}
+
+async fn write_and_record(world: &mut World, data: run::Data, count: u64) -> Step {
     let run = recovered_run(world).await?;
     if run.has_faults() {
         let settling = run.await_masters(None).await?;
         world.is_settled(&run, "clients cannot write", settling).await?;
     }
-    run.write(data, world.stage.case.tagged_event().is_some()).await?;
+    run.write(data, count, world.stage.case.tagged_event().is_some()).await?;
     // These writes were not deleted.
     world.grounds.allows_loss |= std::mem::take(&mut world.grounds.data_was_deleted);
     record_writes(world, data);
@@ -245,6 +270,7 @@ pub(super) fn flushed(world: &mut World, database: Option<u32>) {
 pub(crate) async fn keep_writing(world: &mut World, data: run::Data) -> Step {
     let run = world.steady_run().await?;
     run.keep_writing(data).await?;
+    world.data.writing_since = world.step;
     record_writes(world, data);
     // The run then connects to the pods, which applications do not.
     let mut before = run.observation.borrow().before.clone();
@@ -336,8 +362,17 @@ pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> 
         let run = world.run().await?;
         return Err(diagnose::lost(world, &run, comparison.to_string()).await);
     }
+    qualify_unless_writes_met_a_fault(world);
     world.stage.note(comparison.to_string());
     Ok(())
+}
+
+fn qualify_unless_writes_met_a_fault(world: &mut World) {
+    if world.grounds.data_was_deleted || world.grounds.block_flushes {
+        backup::qualify_restore(world);
+    }
+    let first_write = world.data.written.first().map_or(0, |(step, _)| *step);
+    milder::qualify_unless_redis_was_hit(world, first_write);
 }
 
 /// Only the writes from before `fault` count.
@@ -349,6 +384,7 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
             Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}")).pointing_to(world.stage.place_of_data())
         );
     }
+    milder::qualify_total_loss(world);
     world.grounds.allows_loss = true;
     world.stage.note(comparison.to_string());
     Ok(())
@@ -373,8 +409,9 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
             let reason = "even the first write is lost, and it was not older than the bound; wait before the `When` step";
             return Err(Failure::skipped(format!("{reason}: {comparison}")));
         }
-        let has_fault = !world.faults_unix_ns().is_empty();
+        let has_fault = world.fault.began().is_some();
         world.premise(Premise::AtLeastOne("fault"), has_fault);
+        qualify_unless_writes_met_a_fault(world);
         world.data.aged_for = None;
         world.grounds.allows_loss = true;
         world.stage.note(comparison.to_string());
@@ -390,10 +427,15 @@ declare!(the_outage_lasts: IgnoresData);
 /// Fix with a lasting fault, without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "the outage lasts at most {duration}")]
 async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
-    let run = world.run().await?;
+    let run = updated_run(world).await?;
     if run.write_progress().is_some() {
+        await_delayed_refusal(world, &run).await?;
         let settling = run.await_masters(Some(limit.0.max(RECONNECT))).await?;
         world.is_settled(&run, "the outage has not ended", settling).await?;
+        if !run.has_lasting_fault() {
+            // An old master takes writes until it ends or is demoted, so the outage may be still to come.
+            run.await_goal(Goal::Recovered, None).await?;
+        }
     }
     world.outage_is_within(limit.0).await
 }
@@ -429,8 +471,18 @@ async fn one_single_redis_answered(world: &mut World) -> Step {
     }
 }
 
-/// Writes this many small keys to database 0, for example enough to trigger a save rule.
+/// Writes this many small keys to database 0, for example enough to trigger a save rule. They count as acknowledged writes.
 #[when(expr = "{int} keys are written")]
 async fn keys_are_written(world: &mut World, count: u64) -> Step {
+    use Property::{ChecksBackup, ChecksRestore, ChecksWrites, LimitsLoss};
+    let steps = &world.stage.case.scenario.steps;
+    let has_check = [ChecksWrites, LimitsLoss, ChecksBackup, ChecksRestore].into_iter().any(|check| steps.have(check));
+    let may_be_read_back = (has_check || !world.data.written.is_empty()) && !backup::is_past_the_backup(world);
+    if may_be_read_back && count > MOST_RECORDED {
+        world.not_asked(format!("{count} keys"), &format!("were not read back; write at most {MOST_RECORDED} in one step"));
+    } else if may_be_read_back && count > 0 {
+        return write_and_record(world, run::Data { keys: &[(0, "bulk:")], ..run::Data::KEYS }, count).await;
+    }
+
     load(world, 0, Load::set("bulk:{}", 0..count, 64), count).await
 }

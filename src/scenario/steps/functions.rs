@@ -3,7 +3,9 @@
 use super::{
     Failure, RustStep, Step, World, call_rust_step,
     codegen::{Attribute, Call, Regex, inventory},
-    earlier_logs, rust_steps,
+    earlier_logs,
+    faults::watch,
+    rust_steps,
 };
 use crate::plan::spec::{
     definitions::{self, Definition},
@@ -92,7 +94,8 @@ impl BoundStep {
     /// Calls the function. A panic is a bug, which the panic hook reports; the scenario is still taken down.
     pub(crate) async fn call(&self, world: &mut World) -> Step {
         Box::pin(earlier_logs::follow(world)).await?;
-        let called = AssertUnwindSafe((self.function.call)(world, self.context.clone())).catch_unwind().await;
+        let call = async |world: &mut World| (self.function.call)(world, self.context.clone()).await;
+        let called = AssertUnwindSafe(Box::pin(watch::run_step(world, &self.context.step, call))).catch_unwind().await;
         called.unwrap_or_else(|panic| Err(Failure::broken(panic_message(panic.as_ref()))))
     }
 }

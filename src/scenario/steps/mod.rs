@@ -4,6 +4,7 @@ mod access;
 mod advice;
 mod aliases;
 mod application;
+mod backup;
 mod checks;
 mod client_pods;
 pub(crate) mod codegen;

@@ -236,7 +236,7 @@ async fn each_redis_is_up(world: &mut World) -> Step {
             let exporter = exporters.iter().find(|exporter| exporter.id.name == up.label("container")).or(exporters.first());
             let failure = Failure::violated(seen).pointing_to(exporter.map(|exporter| exporter.id.place.clone()));
             let change = "Give the exporter the address, TLS options and login of Redis. `REDIS_PASSWORD` holds the password itself.";
-            failures.push(if world.fault.began.is_none() { failure.fixed_by(change) } else { failure });
+            failures.push(if world.fault.began().is_none() { failure.fixed_by(change) } else { failure });
         }
         if let Some(build) = of("redis_exporter_build_info") {
             world.stage.note(format!("exporter {}", build.label("version")));

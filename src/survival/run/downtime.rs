@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// Its arguments are the data directory and the names of the data files.
@@ -42,7 +42,7 @@ impl Run {
         for pod in workloads.iter().filter(|key| key.kind == "Pod").filter_map(|key| self.plan.set.get(key)) {
             target.apply(std::slice::from_ref(pod)).await?;
         }
-        self.effective.set(Some(Instant::now()));
+        self.tracker.borrow_mut().record_healing();
         Ok(())
     }
 

@@ -13,10 +13,7 @@ use crate::{
     targets::{Kill, Target},
 };
 use futures::future::try_join_all;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Instant,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a Sentinel in TILT mode may postpone an election. The mode lasts 30 s after each stall.
 const TILT_MS: u64 = 90_000;
@@ -55,7 +52,7 @@ impl Run {
         let pods: Vec<String> = members.iter().map(|member| member.pod.clone()).collect::<BTreeSet<_>>().into_iter().collect();
         let what = if let [pod] = &pods[..] { format!("{pod} {verb}") } else { format!("each of {} pods {verb}", pods.len()) };
         let fault = Fault { at_ms: self.deployment.now_ms(), what, pods, master: self.master().pod, ..Fault::default() };
-        self.effective.set(Some(Instant::now()));
+        self.tracker.borrow_mut().begin_injected_fault();
         let mut observation = self.observation.borrow_mut();
         observation.views.push(self.view());
         observation.faults.push(fault);

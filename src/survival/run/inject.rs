@@ -199,6 +199,7 @@ impl Run {
 
     pub(in crate::survival) async fn stop_node(&self, victim: &Member, verb: &str) -> Result {
         let members = self.begin_node_fault(victim, verb).await?;
+        self.tracker.borrow_mut().on_stopped_nodes.extend(members.iter().map(|member| member.pod.clone()));
         self.hold(&members, Lasting::Stopped(victim.node.clone()));
         self.during(fault::lose_node(self.target(), &victim.node, NODE_MONITOR)).await
     }
@@ -241,7 +242,7 @@ impl Run {
             Some(witness) => {
                 // On a cluster the links are cut one node after the other.
                 let since = self.during(fault::cut_off(self.target(), &links, loss, || self.ping(witness))).await?;
-                self.effective.set(Some(since));
+                self.tracker.borrow_mut().injected = Some(since);
             }
             None => self.during(self.target().cut(&links, loss)).await?,
         }

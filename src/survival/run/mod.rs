@@ -25,6 +25,7 @@ mod scenario;
 mod shards;
 mod stall;
 mod stop;
+pub(crate) mod tracker;
 mod upgrade;
 mod writer;
 
@@ -55,7 +56,7 @@ use futures::future::LocalBoxFuture;
 pub(crate) use group::{peers, unmet_need};
 pub(crate) use inject::{FaultKind, Victim, ping_from};
 pub(crate) use scenario::Goal;
-pub(crate) use shards::Data;
+pub(crate) use shards::{Data, WRITES};
 use std::{
     cell::{Cell, RefCell},
     path::PathBuf,
@@ -106,8 +107,7 @@ pub(crate) struct Run {
     chosen: Cell<Option<Data>>,
     /// The faults that are not healed, each with its victims.
     lasting: RefCell<Vec<(Vec<Member>, Lasting)>>,
-    /// When the latest fault took effect.
-    pub(crate) effective: Cell<Option<Instant>>,
+    pub(crate) tracker: RefCell<tracker::Tracker>,
     observing: RefCell<Option<Observing>>,
     observed: RefCell<Option<traffic::Observation>>,
     latest: RefCell<View>,
@@ -142,7 +142,7 @@ impl Run {
             route: RefCell::default(),
             chosen: Cell::default(),
             lasting: RefCell::default(),
-            effective: Cell::default(),
+            tracker: RefCell::default(),
             observing: RefCell::default(),
             observed: RefCell::default(),
             latest: RefCell::default(),
@@ -418,13 +418,17 @@ impl Run {
     }
 
     async fn poll_and_record(&self) -> Result<View> {
+        let began = Instant::now();
         // Progress shows what the polls are for, not each command.
         let mut view = wait::watched(drop, self.deployment.poll()).await?;
         let service = if let Some(Route::Service(service)) = &*self.route.borrow() { Some(service.key.clone()) } else { None };
         if let Some(service) = service.filter(|_| self.plan.resource().is_some()) {
             self.mark_selected(&service, &mut view).await?;
         }
-        self.latest.replace(view.clone());
+        let previous = self.latest.replace(view.clone());
+        if self.is_writable() {
+            tracker::record_poll(self, &previous, &view, began);
+        }
         self.record_overdue(&view);
         if self.has_faults() {
             let roles = |view: &View| -> Vec<_> {
@@ -437,7 +441,6 @@ impl Run {
                 views.push(view.clone());
             }
         }
-        self.masters(&view);
         if self.route.borrow().is_some() || self.has_faults() {
             self.logs.follow(&self.deployment, &view, !self.has_faults()).await;
         }

@@ -158,9 +158,9 @@ impl Run {
         Some(Symptom { kind: SymptomKind::NotPromoted { fault }, severity: Error, text: "no replica was promoted".into() })
     }
 
-    /// How long ago a poll last saw a process or a role change.
-    pub(crate) fn steady_for(&self) -> Duration {
-        Duration::from_millis(self.observation.borrow().views.last().map_or(0, |view| self.deployment.now_ms() - view.at_ms))
+    /// Whether this master accepts writes, and no fault holds it.
+    pub(super) fn serves(&self, master: &Member) -> bool {
+        !self.is_held(master) && master.redis().is_some_and(|redis| redis.refuses.is_none())
     }
 
     /// How long ago a poll first saw the master of the first shard as master.
@@ -182,7 +182,7 @@ impl Run {
         let until = Progress::since(&self.view(), began).within(limit).limit_ms;
         self.watch(async |view| {
             let until = until.unwrap_or(began + self.timeouts.election(view) + self.timeouts.start());
-            let serves = |master: &Member| !self.is_held(master) && master.redis().is_some_and(|redis| redis.refuses.is_none());
+            let serves = |master: &Member| self.serves(master);
             let problem = if self.masters(view).iter().all(|master| master.as_ref().is_some_and(serves)) {
                 self.client_problem(view, began)
             } else {
@@ -222,7 +222,7 @@ impl Run {
 
     /// From now on, the client pod asks each server of a Sentinel set for its role twenty times a second.
     pub(super) async fn observe(&self, view: &View) -> Result {
-        if view.topology() != Topology::Sentinel || self.has_faults() {
+        if view.topology() != Topology::Sentinel || self.observing.borrow().is_some() || self.observed.borrow().is_some() {
             return Ok(());
         }
         let mut servers = Vec::new();

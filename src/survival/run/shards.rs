@@ -18,7 +18,7 @@ use crate::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The writes that each master acknowledges before the event.
-const WRITES: u64 = 300;
+pub(crate) const WRITES: u64 = 300;
 /// The settings that decide how long a run waits and what loss it allows.
 const TIMING: [&str; 5] = ["appendfsync", "cluster-node-timeout", "min-replicas-max-lag", "min-replicas-to-write", "repl-timeout"];
 
@@ -180,14 +180,16 @@ impl Run {
     /// Writes to each master, and waits until its replicas and its append-only file have them.
     ///
     /// With `like_applications`, some of the writes have other types, a time to live, or another database that an application names.
-    pub(crate) async fn write(&self, data: Data, like_applications: bool) -> Result {
+    pub(crate) async fn write(&self, data: Data, count: u64, like_applications: bool) -> Result {
         let client = &self.deployment.client;
         for (index, master) in self.masters(&self.poll().await?).into_iter().enumerate() {
             let master = master.unwrap_or_else(|| self.shards.borrow()[index].master.clone());
             let endpoint = self.deployment.endpoint(&master)?;
             // Writes to the same keys would hide the loss of earlier ones.
             let earlier = self.observation.borrow().shards[index].acknowledged;
-            let infix = if earlier == 0 { String::new() } else { format!("{earlier}+") };
+            let places = data.workload(&self.shards.borrow()[index], "").places;
+            let is_taken = |place: &Place| self.shards.borrow()[index].before.writes.iter().any(|write| place.makes(&write.key));
+            let infix = if earlier == 0 || !places.iter().any(is_taken) { String::new() } else { format!("{earlier}+") };
             let mut workload = Workload { limits: Limits::PATIENT, ..data.workload(&self.shards.borrow()[index], &infix) };
             let mut samples = 0;
             if like_applications {
@@ -195,10 +197,10 @@ impl Run {
                 let place = workload.places[0].clone();
                 workload.places.extend(self.other_databases(&endpoint).await?.into_iter().map(|db| Place { db, ..place.clone() }));
             }
-            let ledger = client.write(&endpoint, workload.count(WRITES - samples as u64)).await?.finished().await?;
+            let ledger = client.write(&endpoint, workload.count(count - samples as u64)).await?.finished().await?;
             if let Some(outage) = ledger.outage() {
                 let failed = outage.refused + outage.unknown;
-                return Err(Error::Untested(format!("{failed} of {WRITES} writes failed before anything was broken: {}", outage.reason)));
+                return Err(Error::Untested(format!("{failed} of {count} writes failed before anything was broken: {}", outage.reason)));
             }
             let (until, mut written) = (self.deployment.now_ms() + 2 * self.timeouts.slack, None);
             self.watch(async |view| {
@@ -240,10 +242,13 @@ impl Run {
     pub(super) async fn read_earlier(&self, index: usize, master: &Member) -> Result<(ReadBack, Comparison)> {
         let ledger = self.shards.borrow()[index].before.clone();
         let comparison = self.compare_on(master, ledger).await?;
-        let mut read = ReadBack { pod: master.pod.clone(), lost: comparison.lost + comparison.changed, summary: comparison.to_string() };
         let missing = self.missing_samples(index, master).await?;
+        let samples = self.shards.borrow()[index].samples.len();
+        let mut all = Comparison { acknowledged: samples, kept: samples - missing.len(), lost: missing.len(), ..Comparison::default() };
+        all.add(&comparison);
+        let mut read = ReadBack { pod: master.pod.clone(), lost: all.lost + all.changed, summary: all.to_string() };
         if !missing.is_empty() {
-            (read.lost, read.summary) = (read.lost + missing.len(), format!("{}; also lost: {}", read.summary, missing.join(", ")));
+            read.summary = format!("{}; also lost: {}", read.summary, missing.join(", "));
         }
         if let missing @ 1.. = if index == 0 { self.missing_keys(master).await? } else { 0 } {
             let filled = format!("{missing} of the {} keys that filled Redis are lost", self.filled_keys());

@@ -62,6 +62,7 @@ impl Run {
         });
         next.logs = self.logs.take();
         next.next.replace(Some(self.plan.clone()));
+        next.tracker.get_mut().injected = self.tracker.borrow().injected;
         self.successor.replace(Some(Box::new(next)));
         Ok(())
     }

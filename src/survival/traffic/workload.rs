@@ -35,7 +35,7 @@ impl Place {
     }
 
     /// Whether the key could be one of this place: its pattern with a number in it, of a stream or not.
-    pub(super) fn makes(&self, key: &str) -> bool {
+    pub(in crate::survival) fn makes(&self, key: &str) -> bool {
         let key = key.strip_suffix(":stream").unwrap_or(key);
         match self.key.split_once("{}") {
             Some((before, after)) => key

@@ -222,10 +222,10 @@ async fn a_new_job_completes(world: &mut World) -> Step {
     let offer = || async { Ok::<_, Failure>(dispatcher.offer(SHORT, OFFERED).await?.map_or_else(Look::NotYet, Look::Ready)) };
     let job = Until::within(ANSWER).every(Duration::from_millis(200)).met("a new job to be taken", offer).await;
     let change = "Let the dispatcher connect to Redis again after an error or a timeout.";
-    let job = job.map_err(|failure| if world.fault.began.is_some() { failure.fixed_by(change) } else { failure });
+    let job = job.map_err(|failure| if world.fault.began().is_some() { failure.fixed_by(change) } else { failure });
     let job = job.map_err(|failure| failure.pointing_to(place_of(world, &dispatcher.workload, None)))?;
     dispatcher.wait_for(&job, "done").await?;
-    if let Some(began) = world.fault.began {
+    if let Some(began) = world.fault.began() {
         world.stage.note(format!("the first job after the fault is done {:.1} s after it", began.elapsed().as_secs_f64()));
     }
     Ok(())

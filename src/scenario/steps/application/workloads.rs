@@ -111,7 +111,7 @@ pub(in crate::scenario::steps) async fn running(world: &mut World, workload: &Wo
 async fn replaced(world: &mut World, workload: &Workload<'_>, old: &[Value], has_restarted: impl Fn(&Value, &Value) -> bool) -> Step {
     let is_new = |now: &Value| old.iter().all(|before| before["metadata"]["uid"] != now["metadata"]["uid"] || has_restarted(before, now));
     let key = workload.object.key();
-    let new = world.stage.ready_pods(&key, |pod| Ok(is_new(pod))).await?;
+    let new = faults::watch::RedisPoller::until_recovery(world).during(world.stage.ready_pods(&key, |pod| Ok(is_new(pod)))).await?;
     let proof = |pods: &[Value]| -> Value {
         pods.iter().map(|pod| json!({"uid": pod["metadata"]["uid"], "containers": Vec::from_iter(ContainerStatus::lasting(pod))})).collect()
     };

@@ -5,13 +5,14 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{
         Failure, Premise, Step, World,
-        faults::{a_fault_is_healed, fault_began, inject_fault, recovery_is_due},
+        faults::{a_fault_is_healed, fault_began, inject_fault, record::record_failover, recovery_is_due, watch::updated_run},
         redis::sentinels,
         survival::{diagnose, unless_stalled},
         words,
     },
     survival::{
-        run::{FaultKind, Run, Victim},
+        effect::has_ended,
+        run::{FaultKind, Run, Victim, tracker},
         topology::election_ms,
         traffic::Observation,
         view::{Member, Topology, View},
@@ -58,9 +59,31 @@ async fn failover_limit(world: &mut World) -> Step<Duration> {
     Ok(Duration::from_millis(election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, 2)) + 2 * ELECTION)
 }
 
-/// Waits from the last fault for a new master. With `down_after`, the old one may stay if it restarts within that time.
-async fn await_new_master(world: &mut World, limit: Duration, down_after: Option<Duration>) -> Step {
-    let (run, began) = (world.run().await?, fault_began(world)?);
+/// When the failover was caused. A command that asks for one may not have shown an effect yet.
+async fn failover_began(world: &mut World) -> Step<Instant> {
+    let run = updated_run(world).await?;
+    if !run.has_faults() || world.fault.promoted.is_some() {
+        tracker::count_as_fault(&run);
+        world.record_faults(&run);
+    }
+
+    let watched = run.tracker.borrow().watched_fault();
+    if let Some((step, effect)) = watched.filter(|_| world.fault.awaiting_recovery().is_none())
+        && let Some(began) = effect.began.or(world.fault.first_action_since(step))
+    {
+        return Ok(began);
+    }
+    let has_successor = old_master(&run).is_ok_and(|old| successor(&run, &run.view(), &old).is_some());
+    let Some(record) = world.fault.last_of_redis() else { return fault_began(world) };
+    // A healing cannot have caused a promotion that came before it.
+    let was_promoted_first = has_successor && record.healed.is_some_and(|healed| healed.elapsed() < run.promoted_ago());
+    let began = if was_promoted_first { record.began } else { record.clock() };
+    began.map_or_else(|| fault_began(world), Ok)
+}
+
+/// Waits for a new master. With `down_after`, the old one may stay if it restarts within that time.
+async fn await_new_master(world: &mut World, began: Instant, limit: Duration, down_after: Option<Duration>) -> Step {
+    let run = world.run().await?;
     let (old, back) = (old_master(&run)?, Cell::new(None::<Duration>));
     let poll = || async {
         let view = run.poll().await?;
@@ -81,12 +104,15 @@ async fn await_new_master(world: &mut World, limit: Duration, down_after: Option
     let who =
         if run.view().topology() == Topology::Sentinel { "most Sentinels to name another master than" } else { "a replica to replace" };
     let left = limit.saturating_sub(began.elapsed());
-    let wait = Until::within(if down_after.is_some() { left.max(ELECTION) } else { left }).every(POLL);
+    // Earlier steps may have used up the time, and a poll must still show when the failover was over.
+    let wait = Until::within(left.max(2 * ELECTION)).every(POLL);
     match wait.met(format!("{who} {}", old.pod), poll).await {
         Ok(text) if down_after.is_none() && began.elapsed().saturating_sub(run.promoted_ago()) > limit => {
-            Err(unless_stalled(&run, Failure::late(format!("{text}, but only after {:.1} s", began.elapsed().as_secs_f64()))))
+            let took = began.elapsed().saturating_sub(run.promoted_ago());
+            Err(unless_stalled(&run, Failure::late(format!("{text}, but only after {:.1} s", took.as_secs_f64()))))
         }
         Ok(text) => {
+            record_failover(world, &run, began);
             world.fault.promoted = Some(run.master().pod);
             world.stage.note(format!("after {:.1} s: {text}", began.elapsed().as_secs_f64()));
             Ok(())
@@ -99,13 +125,14 @@ async fn await_new_master(world: &mut World, limit: Duration, down_after: Option
 async fn await_any_master(world: &mut World) -> Step {
     // The leader sees by its INFO of every second that the replicas follow.
     let (limit, down_after) = (failover_limit(world).await? + ELECTION, sentinels::down_after_time(world).await?);
-    recovery_is_due(world, fault_began(world)?, limit, "the Sentinels' settings", world.stage.place_of_monitor());
-    await_new_master(world, limit, Some(down_after)).await
+    let began = failover_began(world).await?;
+    recovery_is_due(world, began, limit, "the Sentinels' settings", world.stage.place_of_monitor());
+    await_new_master(world, began, limit, Some(down_after)).await
 }
 
 /// Fails if another Redis is made master within this time.
 async fn master_stays(world: &mut World, time: Duration) -> Step {
-    let run = world.run().await?;
+    let run = updated_run(world).await?;
     let at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
     let old = world.fault.promoted.clone().or(at_fault).unwrap_or_else(|| run.master().pod);
     let (until, before) = (Instant::now() + time, run.observation.borrow().before.view.clone());
@@ -168,13 +195,14 @@ declare!(another_is_master_within: IgnoresData);
 /// Fix without failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "another Redis is master within {duration}")]
 async fn another_is_master_within(world: &mut World, limit: words::Duration) -> Step {
-    recovery_is_due(world, fault_began(world)?, limit.0, "the document", None);
+    let began = failover_began(world).await?;
+    recovery_is_due(world, began, limit.0, "the document", None);
     let run = world.run().await?;
     if run.observation.borrow().faults.last().is_some_and(|fault| old_master(&run).is_ok_and(|old| old.pod != fault.master)) {
         return Err(Failure::broken("the master had changed before the last fault, which did not hit the new one"));
     }
     drop(run);
-    await_new_master(world, limit.0, None).await
+    await_new_master(world, began, limit.0, None).await
 }
 
 declare!(another_is_master: IgnoresData);
@@ -239,7 +267,7 @@ declare!(every_sentinel_names_the_new_master: IgnoresData);
 /// Waits until the failover is over for all Sentinels, not only for most.
 #[then("every Sentinel names the new master")]
 async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
-    let (limit, run) = (failover_limit(world).await?, world.run().await?);
+    let (limit, run) = (failover_limit(world).await?, updated_run(world).await?);
     let old = old_master(&run)?;
     let poll = || async {
         let view = run.poll().await?;
@@ -254,7 +282,7 @@ declare!(clients_write_again: IgnoresData);
 /// Checks how long clients could not write. Needs clients that keep writing since before the failover.
 #[then("clients can write again within that time")]
 async fn clients_write_again(world: &mut World) -> Step {
-    let (limit, run) = (failover_limit(world).await?, world.run().await?);
+    let (limit, run) = (failover_limit(world).await?, updated_run(world).await?);
     clients_follow(world, &run).await?;
     world.outage_is_within(limit).await.map_err(|late| late.pointing_to(world.stage.place_of_monitor()))
 }
@@ -262,7 +290,7 @@ async fn clients_write_again(world: &mut World) -> Step {
 /// Reads back all acknowledged writes. Only the old master's last writes before the fault may be missing.
 #[then("no write is lost except the last ones to the old master")]
 async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
-    let run = world.run().await?;
+    let run = updated_run(world).await?;
     clients_follow(world, &run).await?;
     let (ledger, comparison) = world.read_back(&run).await?;
     let (master, old_masters, views) = (run.master(), run.old_masters(), run.observation.borrow().views.clone());
@@ -300,10 +328,10 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
 }
 
 declare!(the_old_master_comes_back: ChecksWrites);
-/// The old master must rejoin as a replica, without being master again in between, and hold every acknowledged write.
+/// The old master must rejoin as a replica, and hold every acknowledged write. After a restart it must not be master in between.
 #[then("the old master rejoins as a replica and has every acknowledged write")]
 async fn the_old_master_comes_back(world: &mut World) -> Step {
-    if world.run().await?.observation.borrow().topology == Topology::Cluster {
+    if updated_run(world).await?.observation.borrow().topology == Topology::Cluster {
         return Box::pin(rejoins_its_shard(world)).await;
     }
     let (ledger, run) = (world.ledger().await?, sentinels::agreed(world).await?);
@@ -311,7 +339,9 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
     if seen.masters().iter().all(|master| *master == old) {
         return Err(Failure::skipped(format!("{old} restarted before the Sentinels replaced it, so there is no old master")));
     }
-    if seen.again_master(&old).is_some() {
+    // A master that was frozen or cut off keeps its role until the Sentinels reach it. No start script can change that.
+    let has_restarted = has_ended(&old_master(&run)?, &run.view());
+    if has_restarted && seen.again_master(&old).is_some() {
         let failure = Failure::violated(format!("{old} came back as a master before it followed the new one"))
             .fixed_by("At each start, wait until the Sentinels name the master, and follow it. Do so in the first pod too.");
         return Err(failure.pointing_to(world.stage.place_of_field("/command")));

@@ -65,7 +65,7 @@ async fn changes_to_save(world: &mut World, run: &Run, redis: &Endpoint) -> Step
 }
 
 /// Returns whether Redis knows and allows the command. A snapshot that fails shows as a loss, as that of the rule would.
-async fn save_snapshot(world: &mut World, redis: &Endpoint) -> Step<bool> {
+pub(in crate::scenario::steps) async fn save_snapshot(world: &mut World, redis: &Endpoint) -> Step<bool> {
     let client = world.client().await?;
     let poll = || async {
         Ok(match client.command(redis, &["SAVE"]).await?.answer {

@@ -1,60 +1,39 @@
-//! Steps that inject and heal faults through the scenario's run, and the timeline that reports show of them.
+//! Steps that inject and heal faults through the scenario's run, and the record of what each step did.
 
 mod eviction;
 mod failover;
 mod long_bound;
+pub(crate) mod milder;
 mod node;
 mod partition;
 mod placement;
+mod pods;
 mod probes;
+mod record;
+mod recovery;
 mod rollout;
+pub(super) mod watch;
 mod workload;
 
 use crate::{
     base::assumption::Topic,
-    manifest::{ObjectKey, Place},
+    manifest::Place,
     plan::spec::{Property, declare},
-    scenario::steps::{
-        Circumstance, Failure, Step, World,
-        survival::{unless_stalled, workers},
-        words,
-    },
+    scenario::steps::{Failure, Step, World, survival::workers, words},
     survival,
     survival::{
         fault::FaultError,
         own_files,
-        run::{FaultKind, Goal, Run, Victim},
+        run::{FaultKind, Run, Victim},
     },
-    verdicts::history::{Event, EventKind, Limit, Span},
+    verdicts::history::{Limit, Span},
 };
-use cucumber::{gherkin::StepType, given, then, when};
+use cucumber::{gherkin::StepType, given, when};
 pub(super) use failover::RECONNECT;
-pub(super) use long_bound::{Persistence, REAL_TIME};
-use serde_json::json;
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
-
-/// How long a recovery is awaited after its limit, to tell a late one from none.
-const OVERTIME: Duration = Duration::from_secs(10);
-
-/// What was broken and healed in this scenario.
-#[derive(Debug, Default)]
-pub(crate) struct Timeline {
-    /// When the last fault took effect or was healed.
-    pub(crate) began: Option<Instant>,
-    /// Each fault, each healing and each recovery, in order.
-    pub(super) events: Vec<Event>,
-    /// How long recovery from the last fault may take.
-    pub(super) limit: Option<Limit>,
-    /// The pod that a step has accepted as the new master since the last fault.
-    promoted: Option<String>,
-    /// How many faults of the run are among the events.
-    recorded: usize,
-    /// The applications that are stopped, each with the replicas that it had.
-    pub(super) stopped: BTreeMap<ObjectKey, u64>,
-}
+pub(super) use long_bound::{Persistence, REAL_TIME, save_snapshot};
+pub(crate) use record::{Timeline, a_fault_begins, a_fault_is_healed, record_healing_of_redis};
+pub(super) use recovery::{Downtime, await_delayed_refusal, is_ready_within};
+use std::time::{Duration, Instant};
 
 impl From<FaultError> for Failure {
     fn from(error: FaultError) -> Self {
@@ -76,6 +55,7 @@ impl World {
         self.age_writes(&run).await?;
         Box::pin(self.write_past_the_backup(&run)).await?;
         run.prepare_fault(like).await?;
+        self.record_faults(&run);
         if like.is_some_and(|event| event.spec().graceful) {
             self.stage.assumed.touch(Topic::Stop);
         }
@@ -90,8 +70,9 @@ impl World {
         a_fault_is_healed(self, "the fault is healed");
         if self.fault.stopped.is_empty() || run.has_lasting_fault() {
             Box::pin(run.heal()).await?;
+            run.tracker.borrow_mut().record_healing();
         }
-        self.fault.began = Some(Instant::now());
+        self.record_faults(&run);
         workload::start_stopped_workloads(self).await
     }
 
@@ -99,21 +80,6 @@ impl World {
     pub(super) fn last_action(&self) -> Option<usize> {
         let mut earlier = self.stage.case.scenario.steps.with_roles().take(self.step);
         earlier.rposition(|(step, role)| role == StepType::When && !Property::OnlyWaits.is_of(step))
-    }
-
-    /// Adds the run's new faults to the timeline.
-    pub(super) fn record_faults(&mut self, run: &Run) {
-        let faults = &run.observation.borrow().faults;
-        for fault in faults.iter().skip(std::mem::replace(&mut self.fault.recorded, faults.len())) {
-            record(self, EventKind::Fault, &fault.what, Duration::from_millis(run.deployment.now_ms() - fault.at_ms));
-            (self.fault.began, self.fault.promoted) = (run.effective.get(), None);
-        }
-    }
-
-    pub(super) fn redis_is_back(&mut self) {
-        if self.fault.began.is_some() {
-            record(self, EventKind::Ready, "Redis is ready again", Duration::ZERO);
-        }
     }
 }
 
@@ -157,26 +123,6 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
     }
 }
 
-/// Records a fault that does not hit the servers of the run, such as the restart of an application.
-pub(crate) fn a_fault_begins(world: &mut World, what: &str) {
-    world.fault.began = Some(Instant::now());
-    record(world, EventKind::Fault, what, Duration::ZERO);
-}
-
-pub(crate) fn a_fault_is_healed(world: &mut World, what: &str) {
-    record(world, EventKind::Healed, what, Duration::ZERO);
-}
-
-fn record(world: &mut World, kind: EventKind, what: &str, ago: Duration) {
-    world.fault.events.push(Event { at: world.stage.evidence().clock().elapsed().saturating_sub(ago), kind, what: what.to_owned() });
-    let kind = match kind {
-        EventKind::Fault => "fault",
-        EventKind::Healed => "healed",
-        _ => "recovery",
-    };
-    world.stage.evidence().timeline(kind, json!({ kind: what }));
-}
-
 /// The report shows this limit beside the time that recovery took.
 fn recovery_is_due(world: &mut World, since: Instant, time: Duration, by: &str, place: Option<Place>) {
     let from = world.stage.evidence().clock().elapsed().saturating_sub(since.elapsed());
@@ -184,17 +130,7 @@ fn recovery_is_due(world: &mut World, since: Instant, time: Duration, by: &str, 
 }
 
 fn fault_began(world: &World) -> Step<Instant> {
-    world.fault.began.ok_or_else(|| Failure::broken("no earlier step injected a fault"))
-}
-
-/// Waits from now on until Redis is ready. `by` says where the limit comes from.
-pub(super) async fn is_ready_within(world: &mut World, limit: Duration, by: &str) -> Step {
-    let Some(began) = world.fault.began else { return world.redis_becomes_ready(Some(limit)).await };
-    recovery_is_due(world, Instant::now(), limit, by, None);
-    world.redis_becomes_ready(Some(limit)).await?;
-    world.redis_is_back();
-    world.stage.note(format!("ready and answering {:.1} s after the fault", began.elapsed().as_secs_f64()));
-    Ok(())
+    world.fault.began().ok_or_else(|| Failure::broken("no earlier step injected a fault"))
 }
 
 declare!(a_victim_is_hit: InjectsFault);
@@ -217,6 +153,7 @@ declare!(redis_comes_back_empty: InjectsFault);
 #[when("Redis comes back empty")]
 async fn redis_comes_back_empty(world: &mut World) -> Step {
     world.grounds.data_was_deleted = true;
+    world.grounds.files_were_deleted = true;
     world.inject_with(None, async |run| Ok(Box::pin(run.restart_empty()).await?)).await
 }
 
@@ -243,46 +180,9 @@ async fn time_has_passed(world: &mut World, time: words::Duration) -> Step {
     Ok(())
 }
 
+declare!(the_fault_is_healed: Heals);
 /// Ends every fault that lasts: frozen processes continue, the network works, and stopped pods, workloads and nodes come back.
 #[when("the fault is healed")]
 async fn the_fault_is_healed(world: &mut World) -> Step {
     world.heal().await
-}
-
-declare!(redis_is_ready: IgnoresData);
-/// Waits until every Redis pod is ready and Redis answers through its Service. The time counts from this step.
-#[then(expr = "Redis is ready within {duration}")]
-async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
-    is_ready_within(world, limit.0, "the document").await
-}
-
-declare!(redis_recovers: ChecksRecovery, IgnoresData);
-/// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts from the last fault or its healing.
-/// Fix with a lasting fault, without failover, without replicas: Add a replica and automatic failover.
-/// Fix with a lasting fault, without failover, with replicas: Add automatic failover, so that a replica takes over.
-#[then(expr = "Redis recovers within {duration}")]
-async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
-    let (run, began, limit) = (world.run().await?, fault_began(world)?, limit.0);
-    recovery_is_due(world, began, limit, "the document", None);
-    let (left, is_lasting) = (limit.saturating_sub(began.elapsed()), run.has_lasting_fault());
-    let settle =
-        async |time| if is_lasting { run.await_masters(Some(time)).await } else { run.await_goal(Goal::Recovered, Some(time)).await };
-    let settling = settle(left).await?;
-    let what = format!("Redis has not recovered after {:.1} s", limit.as_secs_f64());
-    if let Err(failure) = world.is_settled(&run, &what, settling).await {
-        let may_be_late = failure.is_violation() && world.stage.case.mutant.is_none();
-        let is_late = may_be_late && settle(OVERTIME).await.is_ok_and(|settling| settling.problems.is_empty());
-        return Err(failure.due_to(is_late.then_some(Circumstance::Late)));
-    }
-    // Earlier steps may have used up the time. The last change of roles shows when it was over.
-    let took = began.elapsed().saturating_sub(if left.is_zero() { run.steady_for() } else { Duration::ZERO });
-    if left.is_zero() && took > limit {
-        return Err(unless_stalled(&run, Failure::late(format!("{what}: it took {:.1} s", took.as_secs_f64()))));
-    }
-    if !is_lasting {
-        world.service_answers(&run, limit.saturating_sub(began.elapsed())).await?;
-    }
-    world.redis_is_back();
-    world.stage.note(format!("recovered after {:.1} s", took.as_secs_f64()));
-    Ok(())
 }

@@ -105,6 +105,7 @@ async fn the_whole_cluster_is_restarted(world: &mut World) -> Step {
         run.stop_clients().await?;
         run.begin_fault(&run.view().members, "is stopped with the whole cluster");
         target.restart_everything().await?;
+        run.tracker.borrow_mut().record_healing();
         let poll = || async {
             Ok(match target.process(&container).await {
                 Ok(now) if now == before => Look::NotYet("the same process runs".into()),

@@ -109,11 +109,13 @@ async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
     Ok(())
 }
 
+declare!(the_partition_is_healed: Heals);
 /// Heals the faults of the network only. A pod that is frozen or stopped stays so.
 #[when("the network partition is healed")]
 async fn the_partition_is_healed(world: &mut World) -> Step {
     a_fault_is_healed(world, "the network partition is healed");
-    world.run().await?.heal_links().await?;
-    world.fault.began = Some(Instant::now());
+    let run = world.run().await?;
+    run.heal_links().await?;
+    run.tracker.borrow_mut().record_healing();
     Ok(())
 }

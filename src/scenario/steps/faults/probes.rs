@@ -6,7 +6,7 @@ use crate::{
     manifest::{json::list, roles::ServicePort},
     scenario::steps::{
         Failure, Premise, Step, World,
-        faults::{fault_began, is_ready_within},
+        faults::{fault_began, recovery::is_ready_from_now_within},
     },
     survival::{run::Run, view::Member},
     targets::Target,
@@ -149,7 +149,7 @@ async fn redis_is_ready_in_its_own_time(world: &mut World) -> Step {
     world.premise_of_change();
     // The kubelet waits 10 s before it restarts a container that has crashed before.
     let limit = world.stage.start_limit()? + world.stage.grace()? + Duration::from_secs(10);
-    is_ready_within(world, limit, "the probes and grace period of its manifests").await
+    is_ready_from_now_within(world, limit, "the probes and grace period of its manifests").await
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use crate::{
     base::assumption::Topic,
     plan::spec::declare,
     rules::logs,
-    scenario::steps::{Failure, Step, World, survival::inject_event},
+    scenario::steps::{Failure, Step, World, faults::watch::updated_run, survival::inject_event},
     survival::Event,
 };
 use cucumber::{then, when};
@@ -30,7 +30,7 @@ async fn redis_is_rolled_out(world: &mut World) -> Step {
 /// Unsafe fix with several pods, without failover: Set `replicas: 1`.
 #[then("no two Redis served at the same time")]
 async fn never_did_two_redis_serve(world: &mut World) -> Step {
-    let run = world.run().await?;
+    let run = updated_run(world).await?;
     if !run.has_faults() {
         return Err(Failure::broken("no earlier step rolled Redis out"));
     }

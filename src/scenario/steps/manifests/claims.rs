@@ -226,8 +226,8 @@ async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step
     world.confirm_variant().await
 }
 
-declare!(the_variant_is_applied: MayAddPods, Names(1, "variant"));
-/// Applies this variant of the config file, or an overlay, also over a running deployment. It does not wait for Redis.
+declare!(the_variant_is_applied: AppliesManifests, MayAddPods, Names(1, "variant"));
+/// Applies this variant of the config file, or an overlay, also over a running deployment. The next check waits for the rollout.
 #[when(expr = "the variant {string} is applied")]
 async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
     let set = world.stage.take_set(&variant).await?;

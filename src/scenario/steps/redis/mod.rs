@@ -87,7 +87,7 @@ async fn this_redis_runs(world: &mut World, name: String) -> Step {
     world.redis_becomes_ready(None).await
 }
 
-declare!(the_manifests_are_applied: TakesManifestsAsWritten);
+declare!(the_manifests_are_applied: AppliesManifests, TakesManifestsAsWritten);
 /// Applies the manifests without waiting for Redis. Use it where Redis may start late or not at all.
 #[when("the manifests are applied")]
 async fn the_manifests_are_applied(world: &mut World) -> Step {

@@ -95,6 +95,7 @@ async fn runs_with_settings(world: &mut World, step: &gherkin::Step) -> Step {
     world.confirm_settings(&memory.collect::<Vec<_>>()).await
 }
 
+declare!(applied_with_these_settings: AppliesManifests);
 /// Replaces lines of the Redis configuration by those below the step and applies the manifests, without waiting for Redis.
 #[when("the manifests are applied with these settings")]
 async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {

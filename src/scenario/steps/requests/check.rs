@@ -3,6 +3,7 @@
 use super::{
     Exchange, Requests,
     answer::Answer,
+    disruption::count_downtime,
     form::{no_answer, require_order},
     judge::judge,
     patience, saw,
@@ -13,6 +14,7 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World,
+        faults::{Downtime, watch},
         survival::unless_stalled,
         words::{Check, Comparison, Part, Reading, Repetition, Subject, Wait, Which},
     },
@@ -51,7 +53,7 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
     super::stand_in::record(world, &exchange.answers, Some(&check));
     let judged = match wait {
         Wait::No => exchange.fits(&check, world),
-        Wait::Within(limit) => Box::pin(exchange.repeat_until(&check, limit, world)).await,
+        Wait::Within(limit) => Box::pin(exchange.holds_within(&check, limit, world)).await,
         Wait::For(time) => Box::pin(exchange.repeat_for(&check, time, world)).await,
     };
     if wait != Wait::No && matches!(check.subject, Subject::Answers(_)) {
@@ -100,6 +102,28 @@ impl Exchange {
         let rounds = if let Repetition::Times(times) = self.request.repetition { times } else { 1 };
         let round = self.answers.len().div_ceil(rounds);
         judge(check, &mut self.answers, round, world.evidence().redactor())
+    }
+
+    /// The limit covers the outage of the fault before the request. After a rollout, the new pods must give the answer too.
+    async fn holds_within(&mut self, check: &Check, limit: Duration, world: &mut World) -> Step<String> {
+        let downtime = Downtime::of_last_fault(world);
+        let began = Instant::now();
+        let seen = self.repeat_until(check, limit, world).await?;
+        // A check that expects a failure is about the outage itself.
+        if self.answers.iter().any(|answer| !answer.status.is_success()) {
+            return Ok(seen);
+        }
+        count_downtime(world, &self.request, &downtime, began.elapsed(), limit)?;
+        if !watch::await_rollouts(world).await? {
+            return Ok(seen);
+        }
+
+        let downtime = Downtime::of_last_fault(world);
+        let began = Instant::now();
+        self.answers = self.request.send(world, Duration::ZERO).await?;
+        let seen = self.repeat_until(check, limit, world).await?;
+        count_downtime(world, &self.request, &downtime, began.elapsed(), limit)?;
+        Ok(seen)
     }
 
     /// Sends the request again until the check holds. An answer that comes after the limit does not count.

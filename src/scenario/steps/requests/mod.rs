@@ -8,6 +8,7 @@ mod check;
 mod compare;
 mod correction;
 pub(crate) mod counterexample;
+mod disruption;
 mod field;
 pub(crate) mod form;
 mod judge;
@@ -38,7 +39,9 @@ use crate::{
         steps::{
             Failure, Step, World,
             application::workloads,
+            backup::SlowSnapshots,
             client_pods::client_in,
+            faults::watch,
             own::{RustStep, command},
             stage::{
                 jobs, names,
@@ -182,16 +185,25 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
     if !matches!(action, Action::Redis(_)) {
         forget_last_write(world);
     }
+    let is_operation = disruption::is_operation(world, &action, next.as_ref());
+    if is_operation {
+        Box::pin(watch::prepare_operation(world)).await?;
+    }
+    let text = world.stage.case.scenario.steps.get(world.step).map(|step| step.value.clone()).unwrap_or_default();
+    let slow_snapshots = Box::pin(SlowSnapshots::before(world, &text)).await?;
     let request = Request { action, repetition };
     // If this one fails, the team's code must not get the answers to an earlier one.
     world.state.get_mut::<Requests>().last = None;
     let exchange = Exchange { answers: Box::pin(request.send(world, patience)).await?, request, step: world.step, was_sent_alone };
     exchange.record(world);
+    slow_snapshots.end(world).await?;
     // A write that failed unchecked would look like lost data later.
     if next.is_none() {
         exchange.require_answers()?;
-        if let Some(failed) = exchange.answers.iter().find(|answer| !answer.status.is_success()) {
-            return Err(message::unexpected_error(failed, world.evidence().redactor()));
+        for failed in exchange.answers.iter().filter(|answer| !answer.status.is_success()) {
+            if !is_operation || !Box::pin(disruption::has_ended_redis(world, failed)).await? {
+                return Err(message::unexpected_error(failed, world.evidence().redactor()));
+            }
         }
         if let Some(error) = exchange.answers.iter().find_map(|answer| answer.hidden_error.clone()) {
             return Err(Failure::broken(error));
@@ -212,7 +224,7 @@ fn patience(world: &World, check: Option<&Check>) -> Duration {
     match check {
         Some(Check { wait: Wait::Within(_), .. }) => Duration::ZERO,
         Some(Check { comparison: Comparison::NoAnswer, .. }) => ENDPOINT_DELAY,
-        Some(Check { wait: Wait::For(_), .. }) if world.fault.began.is_some() => Duration::ZERO,
+        Some(Check { wait: Wait::For(_), .. }) if world.fault.began().is_some() => Duration::ZERO,
         _ => world.stage.default_timeout(),
     }
 }

@@ -32,11 +32,11 @@ const SCRIPTS: &str = "EVAL EVALSHA FCALL";
 /// What a step asks of Redis.
 #[derive(Clone)]
 pub(super) struct RedisRequest {
-    command: Command,
-    to: Addressee,
+    pub(super) command: Command,
+    pub(super) to: Addressee,
     login: Login,
     /// The step expects an error, so the command does not follow `rename-command`.
-    keeps_name: bool,
+    pub(super) keeps_name: bool,
 }
 
 /// A command for one receiver.

@@ -12,10 +12,12 @@ use super::{
 use crate::{
     base::wait::{Poll, poll},
     manifest::ObjectKey,
+    plan::spec::Property,
     scenario::steps::{
         Failure, Step, World,
         application::workloads,
-        data,
+        backup, data,
+        faults::watch,
         own::{LocalCommand, ports},
         stage::{jobs::Job, live::container_in, names},
         words::{Addressee, Check, NO_SUCH_KEY, Reading, Repetition},
@@ -103,7 +105,8 @@ impl Request {
             legs.iter_mut().for_each(Leg::hurry);
         }
         let target = world.stage.target().await?;
-        let sending = self.repeated(&legs, target.as_ref(), patience);
+        self.watch_effect(world, &legs).await;
+        let sending = watch::RedisPoller::until_recovery(world).during(Box::pin(self.repeated(&legs, target.as_ref(), patience)));
         let mut answers = if workloads.is_empty() { sending.await? } else { world.stage.while_these_start(&workloads, sending).await? };
         keys::mark_unknown(world, &mut answers);
         super::stand_in::record(world, &answers, None);
@@ -112,18 +115,39 @@ impl Request {
             answers.retain(|answer| answer.value.has_parts() || answer.origin.kind.meaning().special(&answer.text) != Some(NO_SUCH_KEY));
         }
         if answers.iter().all(|answer| answer.status.is_success()) {
-            for leg in &legs {
-                match &leg.call {
-                    Call::Redis(call) if call.command.is("FLUSHALL") => data::flushed(world, None),
-                    Call::Redis(call) if call.command.is("FLUSHDB") => data::flushed(world, Some(call.receiver.endpoint.db)),
-                    _ => {}
-                }
-            }
+            self.record_deletion(world, &legs).await?;
         }
         if let Some(limit) = answers.iter().find(|answer| answer.status.is_silence() && answer.text.contains("Too many open files")) {
             return Err(Failure::broken(format!("the client pod cannot open so many connections; lower their number: {}", limit.text)));
         }
         Ok(answers)
+    }
+
+    /// Any command or program may turn out to be a fault. A check that repeats it begins no new one.
+    async fn watch_effect(&self, world: &mut World, legs: &[Leg]) {
+        let step = world.stage.case.scenario.steps.get(world.step).filter(|step| Property::SendsRequest.is_of(step));
+        let what = step.map(|step| world.evidence().redactor().text(&step.value));
+        let is_for_application = legs.iter().any(|leg| matches!(leg.call, Call::Http(..) | Call::Tool { .. }));
+        let has_polled = matches!(&self.action, Action::Redis(request) if !matches!(request.to, Addressee::Service(_)));
+        let Some(what) = what.filter(|_| !is_for_application) else { return };
+        if !has_polled {
+            watch::poll_redis(world).await;
+        }
+        watch::watch_redis(world, &what);
+    }
+
+    /// Records that the request, which has succeeded, has emptied a database.
+    async fn record_deletion(&self, world: &mut World, legs: &[Leg]) -> Step {
+        let Some(Leg { call: Call::Redis(call), .. }) = legs.first() else { return Ok(()) };
+        let is_for_all_keys = matches!(&self.repetition, Repetition::EachKey(pattern) if pattern == "*");
+        if call.command.is("FLUSHALL") {
+            data::flushed(world, None);
+        } else if call.command.is("FLUSHDB") || is_for_all_keys && call.command.is("DEL UNLINK") {
+            data::flushed(world, Some(call.receiver.endpoint.db));
+        } else {
+            return Ok(());
+        }
+        Box::pin(backup::save_deletion(world)).await
     }
 
     async fn repeated(&self, legs: &[Leg], target: &dyn Target, patience: Duration) -> Step<Vec<Answer>> {

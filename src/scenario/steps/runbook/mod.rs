@@ -9,13 +9,16 @@ use crate::{
     scenario::{
         runbook::{Block, Document, KubectlCall, MarkdownError, Runbook},
         steps::{
-            Failure, Step, World, data, faults,
+            Failure, Step, World,
+            backup::{self, SlowSnapshots},
+            data,
+            faults::{self, watch},
             redis::await_info,
             stage::{Stage, obstacles::missing_image},
             survival::unless_stalled,
         },
     },
-    survival::run::Run,
+    survival::run::{Run, tracker},
     targets::{Applied, ContainerRef, Target, WithoutProgram},
 };
 use cucumber::{gherkin, given, when};
@@ -130,6 +133,7 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     if let Some(folder) = own_data.iter().find(|folder| names_folder(&block.text, folder)) {
         return Err(uses_own_data(what, folder));
     }
+    let mut slow_snapshots = SlowSnapshots::default();
     if world.engine.run.is_some() {
         let has = |wanted: &[&str]| block.text.split_whitespace().any(|word| wanted.iter().any(|one| word.eq_ignore_ascii_case(one)));
         world.grounds.block_flushes |= has(&["flushall", "flushdb"]);
@@ -138,12 +142,14 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
             || ["pvc", "persistentvolume"].iter().any(|kind| block.text.contains(kind));
         world.grounds.allows_loss |= has(&["flushall", "flushdb", "del", "unlink", "rm", "mv"]) || has(&["delete"]) && names_claims;
         first_sync_is_over(world).await?;
-        let begin = async |run: &Run| {
-            run.begin_fault(&[run.master()], "");
-            run.update_fault(|fault| what.clone_into(&mut fault.what));
-            Ok(())
-        };
-        world.inject_with(None, begin).await?;
+        world.inject_with(None, async |_| Ok(())).await?;
+        slow_snapshots = SlowSnapshots::before(world, &block.text).await?;
+        watch::mark_operation(world);
+        watch::watch_redis(world, what);
+        let run = world.run().await?;
+        // It may lose data without ending a process, so the whole run is judged as after a fault.
+        tracker::count_as_fault(&run);
+        world.record_faults(&run);
     } else if world.stage.applied().is_ok() {
         faults::a_fault_begins(world, what);
     }
@@ -155,7 +161,11 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).chain([root]).collect();
     let running =
         async { runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string())) };
+    let was_kept_away = is_kept_away(world).await?;
+    let began = Instant::now();
+    let running = watch::RedisPoller::of(world).during(Box::pin(running));
     let output = unless_known_fault_returns(world, block, Box::pin(running)).await?;
+    slow_snapshots.end(world).await?;
     world.stage.evidence().file(&format!("{}.txt", what.replace([' ', '\''], "-")), format!("{}\n{}", block.text, output.transcript()));
     let line =
         output.failed_line.map_or_else(|| block.place.clone(), |line| crate::manifest::Place { line, column: 0, ..block.place.clone() });
@@ -173,6 +183,7 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     if output.calls.iter().any(|call| !call.lifecycle.stopped.is_empty()) {
         world.stage.assumed.touch(Topic::Stop);
     }
+    watch::poll_redis(world).await;
     if let Some(run) = &world.engine.run {
         output.calls.iter().for_each(|call| record_stops(run, call));
     }
@@ -181,8 +192,9 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
         for folder in applied.filter(|path| path.is_dir()) {
             world.stage.runs_from(&folder).await?;
         }
-        // What follows is due from now on.
-        world.fault.began = world.stage.applied().is_ok().then(Instant::now);
+        if was_kept_away && !is_kept_away(world).await? {
+            faults::record_healing_of_redis(world, began);
+        }
         return Ok(());
     }
     if let (Some(call), Ok(redis), Ok(applied)) = (output.calls.last(), world.stage.redis(), world.stage.applied())
@@ -200,6 +212,16 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     }
     run.poll().await?;
     Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
+}
+
+/// Whether Redis is stopped or scaled to zero. A procedure that ends this is a healing.
+async fn is_kept_away(world: &mut World) -> Step<bool> {
+    if world.engine.run.is_none() {
+        return Ok(false);
+    }
+    let run = world.run().await?;
+    let workload = run.target().get(&run.plan.redis.server.id.workload).await?;
+    Ok(run.has_stopped_pods() || workload.is_none_or(|workload| workload["spec"]["replicas"] == 0))
 }
 
 /// A block applies the user's own files, with the faults that the run has repaired or left out. It then ends with that fault as its cause.
@@ -289,7 +311,7 @@ async fn everything_is_deleted(world: &mut World) -> Step {
         deleted.map_err(|failure| failure.unless(Some("the data cannot be deleted to test a restore".into())))?;
     }
     data::flushed(world, None);
-    Ok(())
+    backup::save_deletion(world).await
 }
 
 declare!(the_dump_is_laid_into_the_data_directory: InjectsFault);
@@ -324,6 +346,7 @@ async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {
     }
     everything_is_deleted(world).await?;
     world.stage.ask(&container, &["cp", "/tmp/dump.rdb", &format!("{directory}/{file}")]).await?;
+    world.grounds.files_were_deleted = true;
     Ok(())
 }
 

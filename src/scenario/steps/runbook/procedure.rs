@@ -5,7 +5,7 @@ use crate::{
     manifest::roles::Server,
     plan::spec::{Property, declare},
     scenario::steps::{
-        Failure, Premise, Step, World,
+        Failure, Premise, Step, World, backup,
         manifests::pods::lone_pod,
         redis::sentinels,
         runbook::{quoted_block, run_block},
@@ -65,6 +65,7 @@ async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -
     run_block(world, &format!("the document's procedure of line {}", step.position.line), &block, &folder, &variables).await
 }
 
+declare!(a_new_redis_has_every_write: ChecksBackup);
 /// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged writes there.
 #[then(expr = "a new Redis that loads {string} has every acknowledged write")]
 async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
@@ -147,6 +148,7 @@ async fn check_restore(world: &mut World, if_ignored: Failure) -> Step {
         };
         let lost_later_writes = run.observation.borrow().shards.iter().all(|shard| is_replaced(&shard.writes));
         world.premise(Premise::DataGone, world.grounds.data_was_deleted || lost_later_writes);
+        backup::qualify_restore(world);
         world.grounds.allows_loss = true;
         return Ok(());
     }

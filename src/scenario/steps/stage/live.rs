@@ -135,7 +135,7 @@ pub(crate) fn container_in(pod: &Value, container: &str) -> ContainerRef {
 }
 
 /// How long the manifests let a workload take until its pods are ready.
-pub(super) fn start_time(workload: &Workload<'_>) -> Duration {
+pub(in crate::scenario::steps) fn start_time(workload: &Workload<'_>) -> Duration {
     let seconds = |probe: &Value, threshold: &str, default: u64| {
         let field = |name: &str, default| probe[name].as_u64().unwrap_or(default);
         if probe.is_null() { 0 } else { field("initialDelaySeconds", 0) + field("periodSeconds", 10) * field(threshold, default) }

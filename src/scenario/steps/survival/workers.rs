@@ -111,7 +111,7 @@ pub(crate) async fn watch_listeners(world: &mut World) -> Step {
 
 /// Waits for Redis, then for the workloads.
 async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Duration>) -> Step {
-    if run.observation.borrow().listening.is_none() || world.fault.began.is_none() {
+    if run.observation.borrow().listening.is_none() || world.fault.began().is_none() {
         return Err(Failure::broken("this step needs a fault of Redis, such as: When Redis refuses connections for 10 seconds"));
     }
     let settling = if run.has_lasting_fault() { run.await_masters(None).await? } else { run.await_goal(Goal::Recovered, None).await? };
@@ -228,7 +228,7 @@ declare!(the_workload_listens_again: NeedsApplications, ChecksListener, Names(1,
 async fn the_workload_listens_again(world: &mut World, name: String, limit: words::Duration) -> Step {
     let (run, key) = (world.run().await?, listener_named(world, &name)?);
     let is_watched = run.observation.borrow().listening.iter().flat_map(|listening| &listening.workloads).any(|one| one.key() == key);
-    if !is_watched && world.fault.began.is_some() && world.has_inserted_steps() {
+    if !is_watched && world.fault.began().is_some() && world.has_inserted_steps() {
         return Err(Failure::unforeseen("the When of the first fault"));
     }
     watch_listeners_again(world, &run, Some(limit.0)).await?;

@@ -16,6 +16,8 @@ pub(crate) enum Premise {
     DataGone,
     /// A fault or another `When` step came before the check.
     Change,
+    /// Redis was seen to be disturbed.
+    Fault,
     /// The last `When` step did not fail.
     ActionSucceeded,
     /// There was at least one of these to check, such as `acknowledged write`.
@@ -33,6 +35,9 @@ impl Premise {
             }
             Self::DataGone => "the data was never gone, so its presence proves no restore; delete it between backup and restore".into(),
             Self::Change => "nothing happened to Redis before the check; add a step such as: When Redis is killed".into(),
+            Self::Fault => {
+                "Redis had nothing to recover from: no Redis ended or changed its role; check that the step before hits its pods".into()
+            }
             Self::ActionSucceeded => {
                 "the last When step failed, so it may have done nothing; run one that succeeds before the check".into()
             }
@@ -51,6 +56,8 @@ pub(crate) struct Grounds {
     pub(crate) unmet: Vec<Premise>,
     /// A step has deleted the data on purpose.
     pub(in crate::scenario::steps) data_was_deleted: bool,
+    /// The files in which Redis had saved that data are deleted or replaced too.
+    pub(in crate::scenario::steps) files_were_deleted: bool,
     /// A block of commands has `FLUSHALL` or `FLUSHDB`, which Redis may have refused.
     pub(in crate::scenario::steps) block_flushes: bool,
     /// A step allows a loss of writes, or may have caused one on purpose.
@@ -87,7 +94,7 @@ impl World {
 
     /// States that a check is about what a fault or an earlier `When` step has left.
     pub(in crate::scenario::steps) fn premise_of_change(&mut self) {
-        self.premise(Premise::Change, self.last_action().is_some() || self.fault.began.is_some());
+        self.premise(Premise::Change, self.last_action().is_some() || self.fault.began().is_some());
         self.premise(Premise::ActionSucceeded, !self.has_last_action_failed());
     }
 

@@ -44,8 +44,9 @@ impl World {
         Seen { clock: self.stage.evidence().clock(), events, limit, ledger, outages: &engine.outages, compared, observed }.history()
     }
 
-    pub(in crate::scenario::steps) fn longest_outage(&self, run: &Run) -> Option<Outage> {
-        longest(&outages_of_run(self, run)).cloned()
+    /// The longest outage of the faults that began at these times.
+    pub(in crate::scenario::steps) fn longest_outage(&self, run: &Run, faults_unix_ns: &[u64]) -> Option<Outage> {
+        longest(&outages_since(self, run, faults_unix_ns)).cloned()
     }
 
     /// Notes the longest outage, and the longest time of which writes are lost.
@@ -66,7 +67,11 @@ impl World {
 
 /// The outage of each fault that interrupted the clients, once they have stopped.
 pub(in crate::scenario::steps) fn outages_of_run(world: &World, run: &Run) -> Vec<Outage> {
-    let faults: Vec<u64> = world.faults_unix_ns().into_iter().map(|fault| run.at_ms(fault)).chain([u64::MAX]).collect();
+    outages_since(world, run, &world.faults_unix_ns())
+}
+
+fn outages_since(world: &World, run: &Run, faults_unix_ns: &[u64]) -> Vec<Outage> {
+    let faults: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).chain([u64::MAX]).collect();
     let outages = faults.windows(2).filter_map(|pair| run.observation.borrow().outage(&(pair[0]..pair[1])));
     outages
         .filter(|outage| outage.down_ms > 0 || outage.is_open)

@@ -65,7 +65,7 @@ async fn every_client_reads_again(world: &mut World) -> Step {
         })
         .await
         .map_err(|late| late.standing_at(places))?;
-    world.state.get_mut::<Use>().back_after = world.fault.began.map(|began| began.elapsed());
+    world.state.get_mut::<Use>().back_after = world.fault.began().map(|began| began.elapsed());
     Ok(())
 }
 

@@ -161,6 +161,7 @@ declare!(redis_is_scaled_up_again: MayAddPods);
 #[when("Redis is scaled up again")]
 async fn redis_is_scaled_up_again(world: &mut World) -> Step {
     world.stage.target().await?.patch(&world.stage.redis()?.workload, &json!({ "spec": { "replicas": 1 } })).await?;
+    faults::record_healing_of_redis(world, std::time::Instant::now());
     world.redis_becomes_ready(None).await?;
     faults::a_fault_is_healed(world, "Redis is scaled up again");
     Ok(())

@@ -1,0 +1,220 @@
+//! Steps that bound the time of a recovery. It counts from the fault or its healing, however long the steps since then have taken.
+
+use super::{
+    failover::alone_at_most,
+    milder,
+    record::{FaultRecord, Impact},
+    watch::updated_run,
+};
+use crate::{
+    manifest::ObjectKey,
+    plan::spec::declare,
+    scenario::steps::{Circumstance, Failure, Premise, Step, World, faults::recovery_is_due, survival::unless_stalled, words},
+    survival::{
+        effect::Recovery,
+        observation::Settling,
+        run::{Goal, Run},
+        view::Member,
+    },
+};
+use cucumber::then;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+/// How long a recovery is awaited after its limit, to tell a late one from none.
+const OVERTIME: Duration = Duration::from_secs(10);
+/// Two polls that follow each other are at most this far apart, even if a server is silent.
+const POLL_GAP: Duration = Duration::from_secs(2);
+
+/// Marks the fault as timed, and returns the moment from which its recovery counts.
+fn start_clock(world: &mut World) -> Option<Instant> {
+    let record = world.fault.awaiting_recovery()?;
+    record.is_timed = true;
+    record.clock()
+}
+
+/// How long a wait may take. One that only confirms what polls have seen needs time for that.
+fn time_left(recovery: Recovery, began: Instant, limit: Duration) -> Duration {
+    let left = limit.saturating_sub(began.elapsed());
+    if recovery.held_since.is_some() { left.max(POLL_GAP) } else { left }
+}
+
+/// How long the recovery took. Fails unless polls show that it was in time.
+fn time_taken(recovery: Recovery, began: Instant, limit: Duration, what: &str) -> Step<Duration> {
+    let at_most = recovery.held_since.unwrap_or_else(Instant::now).saturating_duration_since(began);
+    let at_least = recovery.missed_at.unwrap_or(began).saturating_duration_since(began);
+    if at_most <= limit {
+        return Ok(at_most);
+    }
+    if at_least > limit || at_most <= at_least + POLL_GAP {
+        return Err(Failure::late(format!("{what} after {:.1} s: it took {:.1} s", limit.as_secs_f64(), at_most.as_secs_f64())));
+    }
+    Err(Failure::skipped("the time ran out during an earlier step, which did not watch Redis; put this check right after the fault"))
+}
+
+/// Waits from now on until Redis is ready. `by` says where the limit comes from.
+pub(super) async fn is_ready_from_now_within(world: &mut World, limit: Duration, by: &str) -> Step {
+    let Some(began) = world.fault.began() else { return world.redis_becomes_ready(Some(limit)).await };
+    recovery_is_due(world, Instant::now(), limit, by, None);
+    world.redis_becomes_ready(Some(limit)).await?;
+    note_readiness(world, began.elapsed()).await
+}
+
+/// Fails unless Redis is ready this long after its fault. Without one, the time counts from now.
+pub(in crate::scenario::steps) async fn is_ready_within(world: &mut World, limit: Duration) -> Step {
+    if world.engine.run.is_none() {
+        return world.redis_becomes_ready(Some(limit)).await;
+    }
+    let so_far = updated_run(world).await?.tracker.borrow().health.ready;
+    let Some(began) = start_clock(world) else {
+        if world.fault.has_operation_before(world.step) {
+            milder::qualify_unless_redis_was_hit(world, 0);
+        }
+        return world.redis_becomes_ready(Some(limit)).await;
+    };
+
+    recovery_is_due(world, began, limit, "the document", None);
+    world.redis_becomes_ready(Some(time_left(so_far, began, limit))).await?;
+    let run = world.run().await?;
+    let ready = run.tracker.borrow().health.ready;
+    let took = time_taken(ready, began, limit, "Redis was not ready").map_err(|late| unless_stalled(&run, late))?;
+    note_readiness(world, took).await
+}
+
+async fn note_readiness(world: &mut World, took: Duration) -> Step {
+    let run = world.run().await?;
+    milder::qualify_restart_without_policy(world, &run)?;
+    world.redis_is_back();
+    world.stage.note(format!("ready and answering {:.1} s after the fault", took.as_secs_f64()));
+    Ok(())
+}
+
+declare!(redis_is_ready: IgnoresData);
+/// Every Redis pod is ready, and Redis answers through its Service. The time counts from the last fault or its healing, if there is one.
+#[then(expr = "Redis is ready within {duration}")]
+async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
+    is_ready_within(world, limit.0).await
+}
+
+/// A master with `min-replicas-to-write` misses its replicas only after `min-replicas-max-lag`. Lets a lasting fault get that old.
+pub(in crate::scenario::steps) async fn await_delayed_refusal(world: &mut World, run: &Run) -> Step {
+    let Some(began) = world.fault.last_of_redis().and_then(|record| record.began).filter(|_| run.has_lasting_fault()) else {
+        return Ok(());
+    };
+    let master = run.master();
+    let setting = run.observation.borrow().shards[0].config.get("min-replicas-to-write").cloned();
+    let needed: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
+    // A fault without victims cuts links between any of the pods.
+    let is_free = |replica: &Member| !run.is_held(replica) && !run.held_pods().is_empty();
+    let view = run.view();
+    if !run.is_held(&master) && view.replicas_of(&master).filter(|(replica, _)| is_free(replica)).count() < needed {
+        run.pass(alone_at_most(run).saturating_sub(began.elapsed())).await?;
+    }
+    Ok(())
+}
+
+declare!(redis_recovers: ChecksRecovery, IgnoresData);
+/// All is as healthy as before, or during a lasting fault a master accepts writes. The time counts from the last fault or its healing.
+/// Fix with a lasting fault, without failover, without replicas: Add a replica and automatic failover.
+/// Fix with a lasting fault, without failover, with replicas: Add automatic failover, so that a replica takes over.
+#[then(expr = "Redis recovers within {duration}")]
+async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
+    let limit = limit.0;
+    let run = updated_run(world).await?;
+    if world.fault.began().is_none() && world.last_action().is_none() {
+        return Err(Failure::broken("no earlier step injected a fault"));
+    }
+    let clock = start_clock(world);
+    world.premise(Premise::Fault, clock.is_some());
+    let began = clock.unwrap_or_else(Instant::now);
+    recovery_is_due(world, began, limit, "the document", None);
+    await_delayed_refusal(world, &run).await?;
+
+    let settling = await_recovery(&run, time_left(recovery_of(&run), began, limit)).await?;
+    let what = "Redis has not recovered";
+    if let Err(failure) = world.is_settled(&run, &format!("{what} after {:.1} s", limit.as_secs_f64()), settling).await {
+        let may_be_late = failure.is_violation() && world.stage.case.mutant.is_none();
+        let is_late = may_be_late && await_recovery(&run, OVERTIME).await.is_ok_and(|settling| settling.problems.is_empty());
+        return Err(failure.due_to(is_late.then_some(Circumstance::Late)));
+    }
+    let took = time_taken(recovery_of(&run), began, limit, what).map_err(|late| unless_stalled(&run, late))?;
+    if !run.has_lasting_fault() {
+        world.service_answers(&run, limit.saturating_sub(began.elapsed())).await?;
+    }
+
+    milder::qualify_restart_without_policy(world, &run)?;
+    world.redis_is_back();
+    world.stage.note(format!("recovered after {:.1} s", took.as_secs_f64()));
+    Ok(())
+}
+
+fn recovery_of(run: &Run) -> Recovery {
+    let health = run.tracker.borrow().health;
+    if run.has_lasting_fault() { health.writable } else { health.recovered }
+}
+
+async fn await_recovery(run: &Run, limit: Duration) -> Step<Settling> {
+    if run.has_lasting_fault() {
+        return Ok(run.await_masters(Some(limit)).await?);
+    }
+    Ok(run.await_goal(Goal::Recovered, Some(limit)).await?)
+}
+
+/// The outages of the last fault so far, which a bound on an answer must not leave out.
+#[derive(Debug, Default)]
+pub(in crate::scenario::steps) struct Downtime {
+    /// The step of the fault or of its healing.
+    pub(in crate::scenario::steps) step: usize,
+    pub(in crate::scenario::steps) of_master: Duration,
+    /// On a busy machine, polls are seconds apart.
+    of_master_at_most: Duration,
+    pub(in crate::scenario::steps) of_workloads: BTreeMap<ObjectKey, Duration>,
+}
+
+impl Downtime {
+    /// There is none if the fault lasts, or if a step has timed it.
+    pub(in crate::scenario::steps) fn of_last_fault(world: &World) -> Self {
+        let is_fault = |record: &FaultRecord| record.is_healing || record.began.is_some() || record.has_hit_anything();
+        let Some((step, record)) = world.fault.records.iter().rfind(|(_, record)| is_fault(record)) else { return Self::default() };
+        let mut downtime = Self { step: *step, of_workloads: record.pods.outages(), ..Self::default() };
+        downtime.of_workloads.retain(|key, _| !world.fault.stopped.contains_key(key));
+        let Some(run) = &world.engine.run else { return downtime };
+        downtime.of_workloads.retain(|key, _| run.deployment.servers.iter().all(|server| server.role.id.workload != *key));
+
+        let of_redis = world.fault.records.values().rfind(|record| record.on_redis != Impact::None);
+        let is_of_redis = record.on_redis != Impact::None || record.is_healing;
+        if is_of_redis && !run.has_lasting_fault() && of_redis.is_some_and(|record| !record.is_timed) {
+            let reachable = run.tracker.borrow().health.reachable;
+            downtime.of_master = reachable.missed_for;
+            downtime.of_master_at_most = reachable.missed_at_most;
+        }
+        downtime
+    }
+
+    pub(in crate::scenario::steps) fn longest(&self) -> Duration {
+        self.of_workloads.values().copied().fold(self.of_master_at_most, Duration::max)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case::in_time(3, 4, Some(true))]
+    #[case::late(11, 12, Some(false))]
+    #[case::late_and_then_unwatched(6, 30, Some(false))]
+    #[case::unwatched(1, 30, None)]
+    fn a_recovery_is_judged_only_by_what_polls_saw(#[case] missed: u64, #[case] held: u64, #[case] is_in_time: Option<bool>) {
+        let began = Instant::now();
+        let at = |seconds| Some(began + Duration::from_secs(seconds));
+        let recovery = Recovery { missed_at: at(missed), held_since: at(held), ..Recovery::default() };
+        let verdict = match time_taken(recovery, began, Duration::from_secs(5), "late") {
+            Ok(_) => Some(true),
+            Err(failure) => failure.is_violation().then_some(false),
+        };
+        assert_eq!(verdict, is_in_time);
+    }
+}

@@ -1,0 +1,173 @@
+//! Reads from a series of polls what an action did to Redis, and when Redis was healthy again. It polls nothing itself.
+
+use super::view::{Member, View};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+/// What polls have shown of one action, such as a procedure or a command.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Effect {
+    /// The last moment at which Redis was undisturbed; `None` if it still is.
+    pub(crate) began: Option<Instant>,
+    /// The pods whose Redis or Sentinel has ended, or has lost the role of master.
+    pub(crate) pods: BTreeSet<String>,
+}
+
+/// Compares each poll with the deployment as it was before an action.
+#[derive(Debug)]
+pub(super) struct EffectWatch {
+    pub(super) effect: Effect,
+    /// The last poll that showed no effect.
+    pub(super) before: View,
+    undisturbed_at: Instant,
+    /// If not, an earlier fault may explain new roles and problems.
+    was_healthy: bool,
+}
+
+impl EffectWatch {
+    pub(super) fn new(before: View, was_healthy: bool, now: Instant) -> Self {
+        Self { effect: Effect::default(), before, undisturbed_at: now, was_healthy }
+    }
+
+    /// `is_held` selects the members whose end belongs to a lasting fault.
+    pub(super) fn record(&mut self, view: &View, at: Instant, is_healthy: bool, is_held: impl Fn(&Member) -> bool) {
+        for old in self.before.members.iter().filter(|old| !is_held(old)) {
+            let was_up = old.answers() && !old.terminating;
+            let is_demoted = self.was_healthy && loses_master_role(old, view);
+            if is_demoted || was_up && has_ended(old, view) {
+                self.effect.pods.insert(old.pod.clone());
+            }
+        }
+
+        let is_disturbed = !self.effect.pods.is_empty() || self.was_healthy && !is_healthy;
+        if is_disturbed {
+            self.effect.began = Some(self.undisturbed_at);
+        } else if self.effect.began.is_none() && is_healthy {
+            *self = Self::new(view.clone(), true, at);
+        }
+    }
+}
+
+fn same_container<'v>(old: &Member, view: &'v View) -> Option<&'v Member> {
+    view.members.iter().find(|member| member.uid == old.uid && member.container == old.container)
+}
+
+/// Whether the process has ended, or its pod is terminating.
+pub(crate) fn has_ended(old: &Member, view: &View) -> bool {
+    let Some(member) = same_container(old, view) else { return true };
+    // The status of a pod counts a restart later than Redis shows it.
+    let has_restarted = match (&old.run_id, &member.run_id) {
+        (Some(old_id), Some(id)) => old_id != id,
+        _ => member.is_restart_of(old),
+    };
+    has_restarted || member.terminating && !old.terminating
+}
+
+fn loses_master_role(old: &Member, view: &View) -> bool {
+    if old.redis().is_none_or(|redis| redis.follows.is_some()) {
+        return false;
+    }
+    let follows = same_container(old, view).and_then(Member::redis).is_some_and(|redis| redis.follows.is_some());
+    follows || view.monitors().any(|(_, monitor)| monitor.names(old) && monitor.flags.contains("failover_in_progress"))
+}
+
+/// When a condition came to hold. The true moment lies between two polls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Recovery {
+    /// The last poll at which it did not hold.
+    pub(crate) missed_at: Option<Instant>,
+    /// The first poll since which it has held.
+    pub(crate) held_since: Option<Instant>,
+    /// The time between successive polls at which it did not hold.
+    pub(crate) missed_for: Duration,
+    /// The same with the gaps to the polls before and after them.
+    pub(crate) missed_at_most: Duration,
+    pub(crate) polled_at: Option<Instant>,
+}
+
+impl Recovery {
+    /// `was_interrupted` says that a process has ended since the last poll, even if a new one has taken its place.
+    pub(super) fn record(&mut self, at: Instant, holds: bool, was_interrupted: bool) {
+        let gap = self.polled_at.replace(at).map(|previous| at.saturating_duration_since(previous));
+        if !holds || was_interrupted || self.held_since.is_none() {
+            self.missed_at_most += gap.unwrap_or_default();
+        }
+
+        if holds {
+            if was_interrupted || self.held_since.is_none() {
+                self.held_since = Some(at);
+            }
+            return;
+        }
+
+        if let (Some(missed_at), None) = (self.missed_at, self.held_since) {
+            self.missed_for += at.saturating_duration_since(missed_at);
+        }
+        self.missed_at = Some(at);
+        self.held_since = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn master_with(changes: &Value) -> View {
+        let mut member = json!({"pod": "redis-0", "uid": "a", "run_id": "1", "ready": true, "state": {"redis": {}}});
+        member.as_object_mut().expect("an object").extend(changes.as_object().expect("an object").clone());
+        serde_json::from_value(json!({"at_ms": 0, "members": [member]})).expect("a view")
+    }
+
+    #[rstest::rstest]
+    #[case::nothing(json!({}), true, false)]
+    #[case::a_restart_between_two_polls(json!({"run_id": "2"}), true, true)]
+    #[case::a_late_count_of_an_earlier_restart(json!({"restarts": 1}), true, false)]
+    #[case::a_restart_without_a_run_id(json!({"restarts": 1, "run_id": null}), true, true)]
+    #[case::a_new_pod(json!({"uid": "b"}), false, true)]
+    #[case::a_pod_that_still_answers(json!({"terminating": true}), true, true)]
+    #[case::a_demotion(json!({"state": {"redis": {"follows": "redis-1"}}}), true, true)]
+    #[case::a_demotion_by_an_earlier_fault(json!({"state": {"redis": {"follows": "redis-1"}}}), false, false)]
+    fn an_effect_is_an_end_or_a_new_role(#[case] changes: Value, #[case] was_healthy: bool, #[case] has_effect: bool) {
+        let now = Instant::now();
+        let mut watch = EffectWatch::new(master_with(&json!({})), was_healthy, now);
+        watch.record(&master_with(&changes), now, was_healthy, |_| false);
+        assert_eq!((watch.effect.began.is_some(), watch.effect.pods.len()), (has_effect, usize::from(has_effect)));
+    }
+
+    #[test]
+    fn it_begins_at_the_last_poll_before_the_first_problem() {
+        let start = Instant::now();
+        let view = master_with(&json!({}));
+        let mut watch = EffectWatch::new(view.clone(), true, start);
+        for (second, is_healthy) in (1..).zip([true, true, false, true, false]) {
+            watch.record(&view, start + Duration::from_secs(second), is_healthy, |_| false);
+        }
+        assert_eq!(watch.effect, Effect { began: Some(start + Duration::from_secs(2)), pods: BTreeSet::new() });
+    }
+
+    #[test]
+    fn every_series_of_ten_polls_gives_the_end_of_its_last_outage() {
+        let start = Instant::now();
+        let at = |poll: usize| start + Duration::from_secs(poll as u64);
+        for bits in 0..1024 {
+            let polls: Vec<bool> = (0..10).map(|poll| bits & (1 << poll) != 0).collect();
+            let mut recovery = Recovery::default();
+            for (poll, holds) in polls.iter().enumerate() {
+                recovery.record(at(poll), *holds, false);
+            }
+
+            let missed = polls.iter().rposition(|holds| !holds);
+            let held_since = polls[9].then(|| at(missed.map_or(0, |poll| poll + 1)));
+            let missed_for = Duration::from_secs(polls.windows(2).filter(|pair| !pair.contains(&true)).count() as u64);
+            let missed_at_most = Duration::from_secs(polls.windows(2).filter(|pair| pair.contains(&false)).count() as u64);
+            assert_eq!(
+                recovery,
+                Recovery { missed_at: missed.map(at), held_since, missed_for, missed_at_most, polled_at: Some(at(9)) },
+                "{polls:?}"
+            );
+        }
+    }
+}
