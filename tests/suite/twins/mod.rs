@@ -1,5 +1,7 @@
 //! Each check of table.txt runs against a real Redis in two states: one in which its English is true, and one in which it is false.
 
+mod faults;
+
 use redis_conformance::Deployment;
 use rstest::rstest;
 use std::fs;

@@ -1,0 +1,50 @@
+Feature: A fault that is milder than in production
+
+  @MILDER-1
+  Rule: holds
+
+    Scenario: each write is synced
+      Given Redis runs from the variant "durable"
+      And clients keep writing keys
+      When the node of Redis is lost
+      And the fault is healed
+      Then no acknowledged writes are lost
+
+    Scenario: Docker restarts it
+      Given Redis runs from the variant "replicated"
+      When Redis is killed
+      Then Redis recovers within 60 seconds
+
+    Scenario: a shell shuts it down
+      Given Redis runs from the variant "durable"
+      And clients have written keys
+      When the command "redis-cli shutdown; sleep 5" is run in Redis
+      Then Redis recovers within 60 seconds
+      And no acknowledged writes are lost
+
+  @MILDER-2
+  Rule: without a power cut
+
+    Scenario: no write is synced
+      Given Redis runs from the variant "unsynced"
+      And clients keep writing keys
+      When the node of Redis is lost
+      And the fault is healed
+      Then no acknowledged writes are lost
+
+  @MILDER-3
+  Rule: only before the first snapshot
+
+    Scenario: the kill comes early
+      Given Redis runs from the variant "snapshots"
+      And clients have written keys
+      When Redis is killed
+      Then all acknowledged writes are lost
+
+  @MILDER-4
+  Rule: restarted by the test
+
+    Scenario: there is no restart policy
+      Given Redis runs from the variant "no-policy"
+      When Redis is killed
+      Then Redis recovers within 60 seconds
