@@ -43,9 +43,13 @@ pub fn meets(requirement: &Value, labels: &Map<String, Value>) -> bool {
 
 /// Whether a pod or its template has an anti-affinity or a spread constraint that selects its own labels.
 pub(crate) fn is_spread(pod: &Value) -> bool {
+    spreading_terms(pod).any(|term| matches(&term["labelSelector"], labels(pod)))
+}
+
+/// The terms of its anti-affinity, required or preferred, and its spread constraints.
+pub(crate) fn spreading_terms(pod: &Value) -> impl Iterator<Item = &Value> {
     let rules = map(pod, "/spec/affinity/podAntiAffinity").values().flat_map(|rules| list(rules, ""));
-    let mut terms = rules.map(|rule| rule.get("podAffinityTerm").unwrap_or(rule)).chain(list(pod, "/spec/topologySpreadConstraints"));
-    terms.any(|term| matches(&term["labelSelector"], labels(pod)))
+    rules.map(|rule| rule.get("podAffinityTerm").unwrap_or(rule)).chain(list(pod, "/spec/topologySpreadConstraints"))
 }
 
 #[cfg(test)]

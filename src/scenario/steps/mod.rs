@@ -38,4 +38,5 @@ pub(crate) use phrase::{inspect, nearest, needs_applications, phrases};
 use requests::last_answers;
 pub(crate) use resolve::resolve;
 pub use world::World;
+use world::caveat;
 pub(crate) use world::grounds::Premise;

@@ -1,5 +1,6 @@
 //! Steps that inject and heal faults through the scenario's run, and the record of what each step did.
 
+mod apart;
 mod eviction;
 mod failover;
 mod long_bound;

@@ -1,14 +1,18 @@
 //! Steps about where the Redis of a set run, and on which volumes.
 
+use super::apart::Separation;
 use crate::{
     base::{
         assumption::{Assumption, Effect, Kind},
         wait::{Look, Until},
     },
-    manifest::{ObjectKey, Quantity, json, selector::is_spread},
+    manifest::{
+        ObjectKey, Quantity, json,
+        selector::{is_spread, spreading_terms},
+    },
     plan::spec::declare,
     scenario::steps::{
-        Failure, Premise, Step, World,
+        Failure, Premise, Step, World, caveat,
         stage::{
             Stage,
             live::{is_terminating, last_event_of, pods_of, volume_at},
@@ -25,12 +29,16 @@ use std::{
     time::Duration,
 };
 
-/// Reads from the cluster on which node each Redis pod runs.
+/// Reads from the cluster on which node each Redis pod runs. The tick says so if the manifests do not require different nodes.
 /// Fix without `/affinity/podAntiAffinity`: Add a required `podAntiAffinity` for the Redis pods, with `topologyKey: kubernetes.io/hostname`.
 /// Fix with `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred anti-affinity required.
 /// Fix otherwise: Correct the `labelSelector` or the `topologyKey` of the anti-affinity, so that it keeps Redis pods on different nodes.
 #[then("no two Redis run on the same node")]
 async fn no_two_on_the_same_node(world: &mut World) -> Step {
+    if world.stage.redis()?.of_compose {
+        return Err(Failure::skipped("Compose has no nodes: it runs all services on one machine"));
+    }
+
     let mut nodes: BTreeMap<String, String> = BTreeMap::new();
     let mut failures = Vec::new();
     let (mut pods, target) = (world.stage.redis_pods().await?, world.stage.target().await?);
@@ -46,7 +54,25 @@ async fn no_two_on_the_same_node(world: &mut World) -> Step {
     Failure::all(failures)?;
     world.premise(Premise::AtLeastOne("second Redis pod"), nodes.len() > 1);
     world.stage.note(format!("{} Redis on as many nodes", nodes.len()));
+    let separation = Separation::of_all(world.stage.set()?.as_ref(), &pods);
+    state_separation(world, separation);
     Ok(())
+}
+
+fn state_separation(world: &mut World, separation: Separation) {
+    match separation {
+        Separation::Required => {}
+        Separation::Preference => {
+            caveat::add(world, "apart while enough nodes are free", "no required anti-affinity keeps the Redis pods apart");
+        }
+        Separation::NodeLabel(key) => {
+            let reason = format!("the `topologyKey` that spreads the Redis pods is {key}, and not kubernetes.io/hostname");
+            caveat::add(world, format!("if the nodes differ in the label {key}"), reason);
+        }
+        Separation::Chance => {
+            caveat::add(world, "apart by chance", "no anti-affinity selects the other Redis pods, so two may share a node");
+        }
+    }
 }
 
 /// A required or preferred anti-affinity rule, or a topology spread constraint, must select the Redis pods themselves.
@@ -56,10 +82,29 @@ async fn no_two_on_the_same_node(world: &mut World) -> Step {
 async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
     world.asks_one_workload()?;
     let (object, redis) = (world.stage.redis_object()?, world.stage.redis()?);
-    if object.at(&redis.template).is_some_and(is_spread) {
-        return Ok(());
+    let place = world.stage.place_of_affinity();
+    let Some(mut pod) = object.at(&redis.template).filter(|pod| is_spread(pod)).cloned() else {
+        return Err(Failure::violated("no anti-affinity rule selects the Redis pods").pointing_to(place));
+    };
+
+    let namespace = object.namespace();
+    pod["metadata"]["namespace"] = namespace.into();
+    let set = world.stage.written()?;
+    match Separation::asked_by(&set, &pod, &pod) {
+        Separation::Required | Separation::Preference => {}
+        label @ Separation::NodeLabel(_) => state_separation(world, label),
+        Separation::Chance => {
+            let lacks_labels = set.of_kind("Namespace").all(|written| written.name() != namespace)
+                && spreading_terms(&pod).any(|term| !term["namespaceSelector"].is_null());
+            // Manifests without a namespace may be applied to any.
+            let is_unknown = namespace == "default" || lacks_labels;
+            return Err(Failure::violated(format!("the anti-affinity is for other namespaces than {namespace}, where Redis runs"))
+                .pointing_to(place)
+                .fixed_by("Remove `namespaces` and `namespaceSelector` from the anti-affinity.")
+                .unless(is_unknown.then(|| "the manifests do not describe the namespace of Redis".into())));
+        }
     }
-    Err(Failure::violated("no anti-affinity rule selects the Redis pods").pointing_to(world.stage.place_of_affinity()))
+    Ok(())
 }
 
 declare!(a_cluster_with_nodes: NeedsNodes);

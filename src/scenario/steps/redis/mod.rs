@@ -12,7 +12,7 @@ use crate::{
     manifest::{Object, json, roles::Data},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, Step, World, caveat,
         stage::{live::volume_at, names},
     },
     survival::{replies, traffic::Endpoint, wordings::Logged},
@@ -200,10 +200,24 @@ async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
 /// No file or folder with this name may exist where the running Redis stores its data.
 #[then(expr = "the data directory does not hold {string}")]
 async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> Step {
-    match data_directories(world).await?.iter().find(|listing| listing.names.contains(&name)) {
+    let listings = data_directories(world).await?;
+    let similar = listings.iter().flat_map(|listing| &listing.names).find(|other| **other != name && is_same_kind_of_file(&name, other));
+    // A built-in document is about the name itself, which changed with Redis 7.
+    if let Some(other) = similar.filter(|_| !world.stage.case.is_built_in()) {
+        caveat::add(world, format!("although it holds {other}"), format!("the data directory has such a file under the name {other}"));
+    }
+
+    match listings.iter().find(|listing| listing.names.contains(&name)) {
         Some(Listing { label, names, .. }) => Err(Failure::violated(format!("{label} holds {}", names.join(", ")))),
         None => a_snapshot_may_follow(world, Some(&name)).await,
     }
+}
+
+/// Whether both are names of an append-only file, or both of a snapshot.
+fn is_same_kind_of_file(name: &str, other: &str) -> bool {
+    let is_log = |name: &str| name.starts_with("appendonly") || name.contains("aof");
+    let are_snapshots = name.ends_with(".rdb") && other.ends_with(".rdb");
+    are_snapshots || is_log(name) && is_log(other)
 }
 
 /// Redis must not have written any file there. Files from ConfigMaps and Secrets are ignored.

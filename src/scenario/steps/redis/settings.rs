@@ -1,11 +1,14 @@
 //! Steps about settings that a document tells to put into Redis' own configuration.
 
 use crate::{
-    base::wait::Look,
-    manifest::{ManifestSet, Place, Quantity, roles},
+    base::{
+        redact::names::{Kind, mentions},
+        wait::Look,
+    },
+    manifest::{ManifestSet, Place, Quantity, Roles, roles},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, Premise, Step, World, caveat,
         redis::each_master_has,
         stage::{
             Stage,
@@ -18,6 +21,12 @@ use crate::{
 };
 use cucumber::{gherkin, given, then, when};
 use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// Directives of which a later line does not replace an earlier one.
+const ADDITIVE: [&str; 4] = ["include", "loadmodule", "rename-command", "user"];
+/// Settings whose value is a plain word.
+const CHOICES: [&str; 4] = ["appendfsync", "loglevel", "repl-diskless-load", "shutdown-on-sigterm"];
 
 /// The files of all ConfigMaps.
 fn files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
@@ -37,6 +46,22 @@ fn paste(set: &mut ManifestSet, text: &str) -> Step {
         };
         let lines = file.as_str().unwrap_or_default().lines().map(|old| if sets_it(old) { line } else { old });
         *file = lines.flat_map(|line| [line, "\n"]).collect::<String>().into();
+        override_flags(set, line)?;
+    }
+    Ok(())
+}
+
+/// Adds the line as the last option of each Redis whose own flags override it in the file.
+fn override_flags(set: &mut ManifestSet, line: &str) -> Step {
+    let mut words = line.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
+    let Some(name) = words.next().filter(|name| !ADDITIVE.contains(name)) else { return Ok(()) };
+    let values: Vec<&str> = words.collect();
+    let flag = format!("--{name}");
+    for redis in Roles::of(set).redis {
+        let Some((last, earlier)) = redis.server.config.settings(name).split_last() else { continue };
+        if last.values != values && earlier.iter().any(|setting| setting.values == values) {
+            add_options(set, &redis.server.id, Program::Redis, &[&[flag.as_str()], &values[..]].concat())?;
+        }
     }
     Ok(())
 }
@@ -44,15 +69,11 @@ fn paste(set: &mut ManifestSet, text: &str) -> Step {
 impl World {
     /// Skips the scenario unless every Redis runs with these settings: a start script may override them.
     pub(in crate::scenario::steps) async fn confirm_settings(&mut self, settings: &[(&str, &str)]) -> Step {
-        let normal = |value: &str| roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string());
         for member in self.every_redis().await? {
             for (name, wanted) in settings {
                 let found = self.setting_of(&member, name).await?.unwrap_or_else(|| "no such setting".into());
                 if normal(&found) != normal(wanted) {
-                    return Err(Failure::skipped(format!(
-                        "setting {name} to {wanted:?} had no effect: {} runs with {found:?}",
-                        member.name
-                    )));
+                    return Err(Failure::skipped(without_effect(name, wanted, &member.name, &found)));
                 }
             }
         }
@@ -86,13 +107,49 @@ pub(in crate::scenario::steps) async fn redis_ends_with(world: &mut World, text:
     Ok(())
 }
 
-/// Waits for Redis and confirms the memory settings that the step quotes. Redis reports many others in another form.
+fn normal(value: &str) -> String {
+    roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string())
+}
+
+/// Whether Redis reports the value as it is written, and a message may show it.
+fn is_comparable(name: &str, value: &str) -> bool {
+    let is_plain = ["", "yes", "no"].contains(&value) || roles::bytes(value).is_some() || CHOICES.contains(&name);
+    is_plain && !mentions(name, &[Kind::Password, Kind::Auth])
+}
+
+/// Waits for Redis and confirms the settings that the step quotes: a start script may override them.
 async fn runs_with_settings(world: &mut World, step: &gherkin::Step) -> Step {
     world.redis_becomes_ready(None).await?;
     world.confirm_variant().await?;
+
     let lines = step.docstring.iter().flat_map(|text| text.lines()).filter_map(|line| line.split_once(' '));
-    let memory = lines.filter(|(name, _)| name.starts_with("maxmemory")).map(|(name, value)| (name, value.trim_matches([' ', '"'])));
-    world.confirm_settings(&memory.collect::<Vec<_>>()).await
+    let quoted: BTreeMap<&str, &str> = lines.map(|(name, value)| (name, value.trim_matches([' ', '"']))).collect();
+    let (memory, others): (Vec<_>, Vec<_>) = quoted.into_iter().partition(|(name, _)| name.starts_with("maxmemory"));
+    world.confirm_settings(&memory).await?;
+
+    let own = world.stage.redis()?.workload;
+    for member in world.every_redis().await? {
+        for (name, wanted) in others.iter().filter(|(name, value)| is_comparable(name, value)) {
+            let found = match world.setting_of(&member, name).await {
+                Ok(Some(found)) if normal(&found) != normal(wanted) => found,
+                Ok(_) => continue,
+                Err(unknown) => {
+                    caveat::add(world, format!("assuming that {name} took effect"), unknown.to_string());
+                    continue;
+                }
+            };
+            let reason = without_effect(name, wanted, &member.name, &found);
+            if member.server.id.workload == own {
+                return Err(Failure::skipped(reason));
+            }
+            caveat::add(world, format!("with {name} unchanged in {}", member.server.id.workload.name), reason);
+        }
+    }
+    Ok(())
+}
+
+fn without_effect(name: &str, wanted: &str, pod: &str, found: &str) -> String {
+    format!("setting {name} to {wanted:?} had no effect: {pod} runs with {found:?}")
 }
 
 declare!(applied_with_these_settings: AppliesManifests);
@@ -144,12 +201,17 @@ declare!(maxmemory_is_below_the_limit: Implies("the setting 'maxmemory' of each 
 async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
     let redis = world.stage.redis()?.role;
     if let Some(written) = redis.maxmemory().filter(|_| world.stage.reads_only_files) {
-        return world.stage.memory_limit(&redis.server.id, "")?.map_or(Ok(()), |limit| limit.must_exceed(written, ""));
+        return world.stage.memory_limit(&redis.server.id)?.map_or(Ok(()), |limit| limit.must_exceed(written, ""));
     }
     let (masters, mut failures) = (world.every_master().await?, Vec::new());
     for master in &masters {
         let on = master.among(&masters);
-        let Some(limit) = world.stage.memory_limit(&master.server.id, &on)? else { continue };
+        let Some(limit) = world.stage.memory_limit(&master.server.id)? else {
+            let is_unbounded = world.setting_of(master, "maxmemory").await?.as_deref() == Some("0");
+            world.premise(Premise::AtLeastOne("maxmemory and no memory limit"), !is_unbounded);
+            caveat::add(world, "without a memory limit", format!("the container has no memory limit{on} to compare maxmemory with"));
+            continue;
+        };
         let maxmemory = world.setting_of(master, "maxmemory").await?.as_deref().and_then(roles::bytes);
         failures.extend(limit.must_exceed(maxmemory, &on).err());
     }
@@ -172,14 +234,10 @@ impl MemoryLimit {
 }
 
 impl Stage {
-    /// Notes it if the container has none.
-    fn memory_limit(&mut self, id: &roles::ContainerId, on: &str) -> Step<Option<MemoryLimit>> {
+    fn memory_limit(&self, id: &roles::ContainerId) -> Step<Option<MemoryLimit>> {
         let (set, pointer) = (self.set()?, format!("{}/resources/limits/memory", id.pointer));
         let object = set.get(&id.workload).ok_or_else(|| Failure::broken(format!("{} is not in its set", id.workload)))?;
         let bytes = object.at(&pointer).and_then(Quantity::of_limit).map(Quantity::units);
-        if bytes.is_none() {
-            self.note(format!("the container has no memory limit{on}"));
-        }
         Ok(bytes.map(|bytes| MemoryLimit { bytes, place: object.place_of(&pointer) }))
     }
 }

@@ -59,6 +59,7 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
     if wait != Wait::No && matches!(check.subject, Subject::Answers(_)) {
         exchange.record(world);
     }
+    super::unused_status::record(world, &exchange.answers, &check);
     let is_timed = wait != Wait::No || check.part == Part::Duration;
     let seen = judged.map_err(|failure| match world.engine.run.as_ref().filter(|_| is_timed) {
         Some(run) => unless_stalled(run, failure),

@@ -14,6 +14,7 @@ pub(crate) mod form;
 mod judge;
 mod keys;
 mod lines;
+mod logged_errors;
 mod message;
 mod object;
 mod part;
@@ -28,6 +29,7 @@ mod spelling;
 mod stand_in;
 mod truth;
 mod typed;
+mod unused_status;
 mod wrong_values;
 
 use self::redis::{RedisRequest, forget_last_write};
@@ -173,7 +175,10 @@ declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
 async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -> Step {
     let job = Box::pin(jobs::prepare(world, &name)).await?;
     let origin = Origin { title: job.key.to_string(), place: Some(job.place.clone()), kind: Kind::Other };
-    exchange(world, Action::Fixed(Box::new(Leg { origin, call: Call::Job(Box::new(job)) }), Vec::new()), repetition).await
+    exchange(world, Action::Fixed(Box::new(Leg { origin, call: Call::Job(Box::new(job)) }), Vec::new()), repetition).await?;
+    let answers = world.state.get::<Requests>().last.as_ref().map(|last| last.answers.clone()).unwrap_or_default();
+    logged_errors::state_errors(world, &answers);
+    Ok(())
 }
 
 /// Sends the request and keeps its answers for the checks that follow.

@@ -76,7 +76,7 @@ impl<'q> Question<'q> {
     }
 
     /// Whether the request or the check picks one of these from what the server says of itself.
-    fn selects(&self, names: &[&str]) -> bool {
+    pub(super) fn selects(&self, names: &[&str]) -> bool {
         let picked = self.field().unwrap_or_else(|| self.compared().join(" "));
         self.is_about_server() && names.iter().any(|name| has_words(&picked, name) || has_words(&self.arguments(), name))
     }

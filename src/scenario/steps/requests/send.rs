@@ -252,7 +252,7 @@ impl Leg {
             }
             Call::Job(job) => {
                 let (code, log) = Box::pin(job.run(target)).await?;
-                origin.answer(Status::Exit(code), &log)
+                origin.answer(super::logged_errors::status(code, &log), &log)
             }
             Call::Redis(call) => return call.send(times).await,
             Call::Missing(who) => origin.answer(Status::NotSent, who),

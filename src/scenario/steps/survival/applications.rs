@@ -4,7 +4,7 @@ use crate::{
     manifest::{Index, ManifestSet, Object, json::every_text, mentions_redis, roles::Server},
     rules,
     rules::Facts,
-    scenario::steps::{Failure, Step, World, survival::recovered_run, words},
+    scenario::steps::{Failure, Step, World, caveat, survival::recovered_run, words},
     survival::{Severity, observation::Reach},
 };
 use cucumber::{given, then};
@@ -35,6 +35,10 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
         rules::of_connections(&facts, Some(&observation)).into_iter().partition(|finding| finding.severity == Severity::Error);
     if let Some(first) = errors.first() {
         return Err(Failure::violated(&first.text).with_findings(errors));
+    }
+    if run.has_faults() || world.last_action().is_some() {
+        let reason = "a test client connected with the settings of each application, which does not show that the application reconnects";
+        caveat::add(world, "if the applications reconnect", reason);
     }
     let untried = clients_of_other_controllers(world.stage.set()?.as_ref(), &plan.redis.server);
     for client in &untried {

@@ -1,5 +1,6 @@
 //! The state that the steps of one scenario share.
 
+pub(super) mod caveat;
 pub(super) mod grounds;
 pub(super) mod history;
 pub(super) mod runtime;
