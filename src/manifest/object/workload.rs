@@ -51,6 +51,30 @@ impl<'s> Workload<'s> {
         json::labels(self.object.at(self.template).unwrap_or(&Value::Null))
     }
 
+    /// The labels of its pods, with those that its controller adds and the manifests decide. Each pod of a StatefulSet has its own.
+    pub(crate) fn pod_labels(&self) -> Vec<Map<String, Value>> {
+        const MOST_PODS: u64 = 256;
+        let name = self.object.name();
+        let mut labels = self.labels().clone();
+        if self.object.kind() == "Job" {
+            labels.insert("job-name".into(), name.into());
+            labels.insert("batch.kubernetes.io/job-name".into(), name.into());
+        }
+        if self.object.kind() != "StatefulSet" {
+            return vec![labels];
+        }
+
+        let first = self.object.at("/spec/ordinals/start").and_then(Value::as_u64).unwrap_or(0);
+        let count = self.replicas().unwrap_or(1).clamp(1, MOST_PODS);
+        let mut all = Vec::new();
+        for ordinal in first..first.saturating_add(count) {
+            labels.insert("statefulset.kubernetes.io/pod-name".into(), format!("{name}-{ordinal}").into());
+            labels.insert("apps.kubernetes.io/pod-index".into(), ordinal.to_string().into());
+            all.push(labels.clone());
+        }
+        all
+    }
+
     /// How many pods it asks for: 1 where nothing is written, and for a pod and each run of a job; `None` for one a node.
     #[must_use]
     pub fn replicas(&self) -> Option<u64> {

@@ -61,12 +61,16 @@ impl<'set> Exposure<'set> {
         if !json::list(&service.json, "/spec/externalIPs").is_empty() {
             return Some(Self::new(service, "/spec/externalIPs", "has external addresses"));
         }
-        let route = set.objects.iter().find(|object| leads_to(object, service.namespace(), service.name()))?;
-        Some(Self::new(route, "", &format!("leads to {}", service.key())))
+        Self::routes_to(set, service).next()
+    }
+
+    pub(crate) fn routes_to(set: &'set ManifestSet, service: &'set Object) -> impl Iterator<Item = Self> {
+        let routes = set.objects.iter().filter(|object| leads_to(object, service.namespace(), service.name()));
+        routes.map(|route| Self::new(route, "", &format!("leads to {}", service.key())))
     }
 
     /// Any container counts: a proxy beside Redis opens it as well.
-    pub(crate) fn of_pod(workload: &Workload<'set>) -> Option<Self> {
+    fn of_pod(workload: &Workload<'set>) -> Option<Self> {
         let network = format!("{}/hostNetwork", workload.pod_spec());
         if workload.object.at(&network) == Some(&Value::Bool(true)) {
             return Some(Self::new(workload.object, &network, "uses the host's network"));

@@ -45,7 +45,7 @@ use crate::{
         trust::Trust,
     },
     manifest::{
-        Edit, ImageRef, ManifestError, ManifestSet, Object, Place, Roles, Untested,
+        Edit, ImageRef, Index, ManifestError, ManifestSet, Object, Place, Roles, Untested,
         object::{
             files,
             image::is_name_of_a_server,
@@ -56,6 +56,7 @@ use crate::{
             concern::{is_password, is_redis_service},
             roles::{Redis, Server, Volume},
         },
+        roles::Listener,
     },
 };
 pub(crate) use application::{Restart, UNBUILT_IMAGE};
@@ -94,7 +95,8 @@ const UNSET_VARIABLES: &str = "redis-conformance.io/unset-variables";
 const NO_RESTART: &str = "/restart";
 /// The same for a Redis whose port other machines reach.
 const OPEN_PORT: &str = "/open-port";
-const OPEN_SENTINEL_PORT: &str = "/open-sentinel-port";
+/// A port follows.
+const OPEN_LISTENER: &str = "/open-listener/";
 /// The start of the keys of the env files that fill in a Redis's project.
 const ENV_FILES: &str = "/env-files/";
 
@@ -314,8 +316,9 @@ impl Project {
                 self.record_ignored_in_application(object);
             }
         }
-        for sentinel in &roles.sentinels {
-            self.mark_open_sentinel(&mut set, &sentinel.server);
+        let listeners = Listener::all(&Index::of(&set), &Vec::from_iter(roles.servers()));
+        for listener in &listeners {
+            self.mark_open_listener(&mut set, listener);
         }
         for redis in &roles.redis {
             self.around(&mut set, redis);
@@ -422,10 +425,12 @@ impl Project {
         open.map(|entry| (entry, self.place(owner, "ports", &port.to_string()))).collect()
     }
 
-    fn mark_open_sentinel(&self, set: &mut ManifestSet, sentinel: &crate::manifest::roles::Server) {
-        let Some(object) = set.objects.iter_mut().find(|object| object.key() == sentinel.id.workload) else { return };
-        if let Some((_, place)) = self.open_ports(object.service_name(), sentinel.port).pop() {
-            object.places.insert(OPEN_SENTINEL_PORT.to_owned(), place);
+    fn mark_open_listener(&self, set: &mut ManifestSet, listener: &Listener) {
+        let Some(object) = set.objects.iter_mut().find(|object| object.key() == listener.id.workload) else { return };
+        let owner = self.network_owner(object.service_name()).to_owned();
+        let mut entries = list(&self.model["services"][&owner], "/ports").iter().flat_map(Port::all);
+        if let Some(Port { target, .. }) = entries.find(|entry| entry.is_open && listener.may_have(entry.target)) {
+            object.places.insert(format!("{OPEN_LISTENER}{target}"), self.place(&owner, "ports", &target.to_string()));
         }
     }
 
@@ -485,9 +490,9 @@ impl Object {
         self.places.get(NO_RESTART).cloned()
     }
 
-    /// Where a Sentinel of a Compose file publishes its port to other machines.
-    pub(crate) fn open_sentinel_port(&self) -> Option<Place> {
-        self.places.get(OPEN_SENTINEL_PORT).cloned()
+    /// The ports of a Redis, a Sentinel or a proxy for them that a Compose file publishes to other machines.
+    pub(crate) fn open_listeners(&self) -> impl Iterator<Item = (u16, &Place)> {
+        self.places.iter().filter_map(|(mark, place)| Some((mark.strip_prefix(OPEN_LISTENER)?.parse().ok()?, place)))
     }
 
     /// Where a Redis of a Compose file publishes its port to other machines.

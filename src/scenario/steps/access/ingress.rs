@@ -80,6 +80,15 @@ impl<'a> Attempt<'a> {
         all.err().unwrap_or_else(|| Failure::violated(seen))
     }
 
+    /// The name of the policy and the pointer, for each entry that admits the connection.
+    pub(super) fn admitted_by(&self) -> Vec<(String, String)> {
+        self.entries()
+            .iter()
+            .filter(|entry| self.unmet(entry).is_empty())
+            .map(|entry| (entry.policy.name().to_owned(), entry.pointer.clone()))
+            .collect()
+    }
+
     /// Whether each entry that admits the connection needs the label that the run gave its namespace.
     pub(super) fn needs_added_label(&self) -> bool {
         let no_labels = Map::new();

@@ -1,6 +1,7 @@
 //! Steps about who gets in: passwords, certificates, network policies.
 
 mod ingress;
+mod others;
 pub(super) mod passwords;
 mod peers;
 pub(super) mod tls;

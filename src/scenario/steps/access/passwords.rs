@@ -5,7 +5,7 @@ use crate::{
     manifest::{Index, ManifestSet, ObjectKey, Workload, applications::Usage, json},
     plan::spec::declare,
     rules::Facts,
-    scenario::steps::{Failure, Premise, Step, World, stage::Stage},
+    scenario::steps::{Failure, Premise, Step, World, caveat, stage::Stage, world::runtime::Instance},
     survival::traffic::{Answer, Endpoint, Secret},
 };
 use cucumber::{given, then};
@@ -17,7 +17,11 @@ const AWKWARD: &str = "p/w+d==&\"\\ $x'#";
 /// What the document's `openssl rand -base64 32` may give.
 const BASE64: &str = "q7/Zk+3vTn0x//8bRw+YdL5sJm2HcA9uEe1oGi4PfX0=";
 
-const PLACEHOLDERS: [&str; 3] = ["changeme", "replaceme", "yourpassword"];
+/// A password with these letters in a row is a placeholder.
+const PLACEHOLDERS: &str = "changeit changeme changethis fillmein passwordhere placeholder replaceme replacethis replacewith yourpassword \
+    yourredispassword yoursecret";
+/// These are placeholders if they are the whole password. `foobared` is the example in redis.conf.
+const PLACEHOLDER_WORDS: &str = "dummy example fixme foobared password redacted secret tbd todo";
 
 /// The password in the manifests.
 struct Source {
@@ -97,27 +101,78 @@ async fn the_secret_is_mounted(world: &mut World) -> Step {
     world.stage.password_is_mounted_privately()
 }
 
-/// The password in the manifests must not contain `change me`, `replace me` or `your password`, however they are spelt.
+fn is_placeholder(password: &str) -> bool {
+    let password = password.to_lowercase();
+    let letters: String = password.matches(char::is_alphabetic).collect();
+    let has_words = PLACEHOLDERS.split(' ').any(|words| letters.contains(words));
+    let is_word = PLACEHOLDER_WORDS.split(' ').any(|word| word == password);
+    let is_blank = password.chars().all(|letter| "x*.".contains(letter));
+    let is_in_brackets = password.starts_with('<') && password.ends_with('>');
+    has_words || is_word || is_blank || is_in_brackets
+}
+
+/// The password in the manifests must not be a text such as `change me`, `placeholder`, `todo` or `<password>`, however it is spelt.
 /// Fix: Generate a password, and keep its Secret out of the repository.
 #[then("the password is not a placeholder")]
 async fn the_password_is_no_placeholder(world: &mut World) -> Step {
     let Source { secret, pointer, value, .. } = world.stage.password_source()?;
-    let letters: String = value.to_lowercase().matches(char::is_alphabetic).collect();
     let written = world.stage.written()?;
     world.premise(Premise::AtLeastOne("password in the manifests"), written.get(&secret).is_some());
-    match written.get(&secret).filter(|_| PLACEHOLDERS.iter().any(|words| letters.contains(words))) {
+    match written.get(&secret).filter(|_| is_placeholder(&value)) {
         Some(object) => Err(Failure::violated_at(object.place_of(&pointer), format!("{secret} holds a placeholder; generate a password"))),
         None => Ok(()),
     }
 }
 
-/// Connects without a password and with a wrong one. Each Redis must refuse both.
+/// Connects without a password and with a wrong one, also as each ACL user. Each Redis must refuse them all.
 /// Fix without a password, without ACL users: Give the clients a password from a Secret. Then set `requirepass` to it.
 /// Fix without a password, without ACL users, with replicas: Set `masterauth` to it too.
 /// Fix with ACL users: Give every client a password. Then give the ACL user `default` one, without `nopass`.
 #[then("every Redis refuses clients without the password")]
 async fn every_redis_refuses(world: &mut World) -> Step {
-    world.password_is_required().await
+    world.password_is_required().await?;
+
+    let mut failures = Vec::new();
+    for member in world.every_redis().await? {
+        for user in acl_users(world, &member).await?.into_iter().filter(|user| user != "default") {
+            if reads_with_any_password(world, &member, &user).await? {
+                let failure = Failure::violated(format!("{} lets the ACL user {user} in with any password", member.name));
+                let change = format!("Give the clients of the ACL user {user} a password. Then replace its `nopass` by that password.");
+                failures.push(failure.pointing_to(world.stage.place_of_setting(&["aclfile", "user"])).fixed_by(change));
+            }
+        }
+    }
+    Failure::all(failures)
+}
+
+/// As Redis lists them, or else as its configuration does.
+async fn acl_users(world: &mut World, member: &Instance) -> Step<Vec<String>> {
+    if let Answer::Value(users) = world.reply(&member.endpoint, &["ACL", "USERS"]).await?.answer {
+        return Ok(serde_json::from_value(users.to_json())?);
+    }
+
+    let config = &member.server.config;
+    if config.setting("aclfile").is_some() {
+        world.not_asked("the users of the ACL file".into(), "were not tried, because Redis does not answer ACL USERS");
+    }
+    Ok(config.settings("user").iter().filter_map(|user| user.values.first().cloned()).collect())
+}
+
+/// A user that gets in and may not read, as one for probes, is only named beside the tick.
+async fn reads_with_any_password(world: &mut World, member: &Instance, user: &str) -> Step<bool> {
+    let stranger = Endpoint { username: Some(user.into()), password: Some(Secret::from("of nobody")), ..member.endpoint.clone() };
+    let reply = world.client().await?.command(&stranger, &["GET", "any"]).await?;
+    match reply.answer {
+        Answer::Value(_) => Ok(true),
+        // These refuse only the key.
+        Answer::Refused(reason) if ["permissions to access", "MOVED", "WRONGTYPE"].iter().any(|words| reason.contains(words)) => Ok(true),
+        Answer::Refused(reason) if reason.contains("NOPERM") => {
+            caveat::add(world, format!("except for the ACL user {user}"), format!("{user} needs no password, and may not run GET"));
+            Ok(false)
+        }
+        Answer::Refused(reason) if reason.contains("WRONGPASS") => Ok(false),
+        Answer::Refused(reason) | Answer::Unknown(reason) => Err(Failure::broken(format!("{} does not answer: {reason}", member.name))),
+    }
 }
 
 impl World {

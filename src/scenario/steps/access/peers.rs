@@ -1,10 +1,13 @@
 //! Steps about who reaches Redis. The allowed pods have the labels of their workloads or of the document, never those of a policy.
 
-use super::visitors::{Connection, Peer};
+use super::{
+    others::{Admission, Relation, relations},
+    visitors::{Connection, Peer},
+};
 use crate::{
-    manifest::{ManifestSet, Place, Workload, json, network_policy::NAMESPACE_NAME, selector},
+    manifest::{Index, ManifestSet, Place, Workload, json, network_policy::NAMESPACE_NAME, selector},
     scenario::steps::{
-        Failure, Step, World,
+        Failure, Premise, Step, World,
         access::visitors,
         stage::{variants::access::client_workloads, workload::Redis},
     },
@@ -17,12 +20,12 @@ const NAME_LABELS: [&str; 3] = ["app", "app.kubernetes.io/name", "app.kubernetes
 
 impl Peer {
     fn of(workload: &Workload<'_>) -> Self {
-        Self { namespace: workload.object.namespace().into(), labels: json::texts(&json!(workload.labels()), "") }
+        Self { namespace: workload.object.namespace().into(), labels: json::texts(&json!(workload.labels()), ""), workload: None }
     }
 
     /// A pod of an application that a document only names. It has that name under each of the usual labels.
     fn named(namespace: &str, name: &str) -> Self {
-        Self { namespace: namespace.into(), labels: NAME_LABELS.map(|label| (label.to_owned(), name.to_owned())).into() }
+        Self { namespace: namespace.into(), labels: NAME_LABELS.map(|label| (label.to_owned(), name.to_owned())).into(), workload: None }
     }
 
     fn matches(&self, selector: &Value) -> bool {
@@ -39,10 +42,28 @@ fn strangers(redis: &Redis, port: u16) -> [Connection; 2] {
     })
 }
 
-/// The workload with this name, or with a label that has it as its value.
+/// Whether it has this name, or a label that has it as its value.
+fn has_name(workload: &Workload<'_>, name: &str) -> bool {
+    workload.object.name() == name || workload.labels().values().any(|value| value == name)
+}
+
 fn workload_named(set: &ManifestSet, name: &str) -> Option<Peer> {
-    let has_name = |workload: &Workload<'_>| workload.object.name() == name || workload.labels().values().any(|value| value == name);
-    set.workloads().find(|workload| workload.lasts() && has_name(workload)).map(|workload| Peer::of(&workload))
+    set.workloads().find(|workload| workload.lasts() && has_name(workload, name)).map(|workload| Peer::of(&workload))
+}
+
+/// Connections that must fail, from the workloads other than Prometheus and this application. A job may use Redis, as a backup does.
+async fn other_applications(world: &mut World, application: &str) -> Step<Vec<Connection>> {
+    let set = world.stage.whole_set().await?;
+    let mut others = relations(world, &set)?;
+    let played = set.workloads().find(|workload| workload.lasts() && has_name(workload, application)).map(|one| one.object.key());
+    let has_its_label = |one: &Workload<'_>| NAME_LABELS.iter().any(|label| one.labels().get(*label) == Some(&json!(application)));
+    others.retain(|(workload, _)| Some(workload.object.key()) != played && workload.object.name() != application);
+    others.retain(|(workload, _)| !has_its_label(workload) && !has_name(workload, "prometheus"));
+    others.retain(|(workload, relation)| *relation != Relation::Part && (workload.lasts() || *relation != Relation::Client));
+
+    let index = Index::of(&set);
+    let admission = Admission::of(&index, &world.stage.redis()?.role.server)?;
+    Ok(admission.forbidden(world, &others))
 }
 
 /// The labels that a selector asks for.
@@ -71,7 +92,7 @@ fn unexpected_pod(peer: &Value, own_namespace: &str, expected: &[Peer]) -> Optio
         return None;
     }
     labels.entry("app".into()).or_insert_with(|| "unrelated".into());
-    Some(Peer { namespace, labels })
+    Some(Peer { namespace, labels, workload: None })
 }
 
 /// The rule that opens the exporter's port to pods other than the `known` ones.
@@ -84,13 +105,31 @@ fn rule_for_scrapers<'rule>(rules: &'rule [(Place, &Value)], port: u16, known: &
     rules.iter().find(|(_, rule)| has_port(rule) && json::list(rule, "/from").iter().any(is_other)).map(|(place, _)| place)
 }
 
-/// Connects from pods with the labels of each workload that uses Redis, and from unrelated pods, which must be kept out.
+/// Connects with the labels of each workload that uses Redis. The other workloads of the manifests and unrelated pods must be kept out.
 #[then("only the workloads that use Redis reach it")]
 async fn only_its_clients_reach_redis(world: &mut World) -> Step {
-    let (set, redis) = (world.stage.set()?, world.stage.redis()?);
-    let (port, clients) = (redis.role.server.entrance().0, client_workloads(&set, &redis, world.stage.built_ins())?);
-    let allowed = clients.iter().map(|workload| Connection { from: Peer::of(workload), port, allowed: true });
-    visitors::try_connections(world, allowed.chain(strangers(&redis, port)).collect()).await
+    let set = world.stage.whole_set().await?;
+    let redis = world.stage.redis()?;
+    let port = redis.role.server.entrance().0;
+    let index = Index::of(&set);
+    let admission = Admission::of(&index, &redis.role.server)?;
+    let clients: Vec<_> = client_workloads(&set, &redis, world.stage.built_ins())?.iter().map(|client| client.object.key()).collect();
+
+    let mut connections = Vec::new();
+    let mut others = Vec::new();
+    for (workload, relation) in relations(world, &set)? {
+        if clients.contains(&workload.object.key()) && relation != Relation::ClientOfAnother {
+            connections.extend(admission.pods_of(&workload).into_iter().map(|from| Connection { from, port, allowed: true }));
+        } else if !matches!(relation, Relation::Part | Relation::Client) {
+            others.push((workload, relation));
+        }
+    }
+    world.premise(Premise::AtLeastOne("client of this Redis"), !connections.is_empty());
+
+    connections.extend(strangers(&redis, port));
+    connections.extend(admission.forbidden(world, &others));
+    admission.state_unknown_peers(world);
+    visitors::try_connections(world, connections).await
 }
 
 /// This application must reach Redis, Prometheus the exporter, and unrelated pods nothing. Labels are their workloads', or their names.
@@ -113,6 +152,7 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
     let others = peers.filter_map(|peer| unexpected_pod(peer, namespace, &expected)).map(|from| Connection { from, port, allowed: false });
     let strangers = [port].into_iter().chain(sentinel_ports.clone()).chain(metrics).flat_map(|port| strangers(&redis, port));
     let connections = strangers.chain(others).chain([Connection { from: client.clone(), port, allowed: true }]);
+    let connections = connections.chain(other_applications(world, &application).await?);
     let reached = visitors::try_connections(world, connections.collect()).await;
     match &reached {
         Ok(()) => {

@@ -56,11 +56,13 @@ struct Visitor {
 pub(super) struct Peer {
     pub(super) namespace: String,
     pub(super) labels: BTreeMap<String, String>,
+    /// The workload that it stands for, if a message must name it.
+    pub(super) workload: Option<String>,
 }
 
 impl Peer {
     pub(super) fn new(namespace: &str, name: &str, value: &str) -> Self {
-        Self { namespace: namespace.into(), labels: [(name.into(), value.into())].into() }
+        Self { namespace: namespace.into(), labels: [(name.into(), value.into())].into(), workload: None }
     }
 
     /// From a label as features write it: `app: catalog-api`.
@@ -72,6 +74,9 @@ impl Peer {
 
 impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(workload) = &self.workload {
+            return write!(f, "a pod with the labels of {workload}");
+        }
         let labels: Vec<String> = self.labels.iter().map(|(name, value)| format!("{name}: {value}")).collect();
         write!(f, "a pod of {} with the label {}", self.namespace, labels.join(", "))
     }

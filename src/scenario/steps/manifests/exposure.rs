@@ -1,20 +1,22 @@
 //! Steps about who can reach Redis from outside the cluster, by the manifests.
 
+use super::openings::Openings;
 use crate::{
     manifest::{
-        ManifestSet, Object, Roles, Workload,
+        Roles,
         roles::{Redis, Server},
     },
-    rules::{Exposure, loopback_bind, push_new},
-    scenario::steps::{Failure, Step, World, stage::services::services},
+    rules::push_new,
+    scenario::steps::{Failure, Step, World, caveat},
     survival::run::peers,
 };
 use cucumber::then;
 
-/// Finds every way from outside to Redis or a Sentinel: Service types, external IPs, ingresses, routes, host network and published ports.
+/// Finds the ways from outside to Redis, a Sentinel or their proxies: Service types, external IPs, routes, host network and published ports.
 #[then("no object exposes Redis outside the cluster")]
 async fn no_object_exposes_redis(world: &mut World) -> Step {
-    let (set, roles) = (world.stage.set()?, world.stage.roles()?);
+    let set = world.stage.whole_set().await?;
+    let roles = world.stage.roles()?;
     let redis = world.stage.redis()?;
     let mut workloads = [vec![redis.workload.clone()], world.other_redis()?].concat();
     let mut uncertain = Vec::new();
@@ -26,10 +28,15 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
             None => push_new(&mut uncertain, sentinel.id.workload.clone()),
         }
     }
-    let exposure = |key| is_not_exposed(&set, &roles, set.get(key)?).err();
+
+    let openings = Openings::of(&set, &roles, &workloads);
+    for sidecar in openings.sidecars {
+        let reason = format!("a port of {sidecar} is open to the outside, and the manifests do not show what it does with connections");
+        caveat::add(world, format!("assuming that {sidecar} is no proxy for Redis"), reason);
+    }
     let doubt = || Some("the manifests do not show whether this Sentinel belongs to this Redis".to_owned());
-    let undecided = uncertain.iter().filter_map(exposure).map(|failure| failure.unless(doubt()));
-    Failure::all(workloads.iter().filter_map(exposure).chain(undecided))
+    let undecided = Openings::of(&set, &roles, &uncertain).failures.into_iter().map(|failure| failure.unless(doubt()));
+    Failure::all(openings.failures.into_iter().chain(undecided))
 }
 
 /// The Sentinels that may belong to this Redis, and whether each does. If the scenario names one Redis of several, only its own do.
@@ -115,39 +122,10 @@ fn resolves_to(host: &str, from: &Server, redis: &Redis, roles: &Roles) -> bool 
     from.id.workload.namespace == *namespace || host.split('.').skip(1).any(|label| label == namespace)
 }
 
-fn is_not_exposed(set: &ManifestSet, roles: &Roles, object: &Object) -> Step {
-    if let Some(place) = object.open_port().or_else(|| object.open_sentinel_port()) {
-        return Err(Failure::violated_at(place, format!("{} publishes its port to other machines", object.subject()))
-            .fixed_by("Publish the port on `127.0.0.1` only, or remove it."));
-    }
-    if let Some(place) = object.host_network()
-        && roles.servers().any(|server| server.id.workload == object.key() && loopback_bind(server).is_none())
-    {
-        return Err(Failure::violated_at(place, format!("{} uses the network of its host", object.subject())));
-    }
-    let workload = Workload::of(object).ok_or_else(|| Failure::broken(format!("{} has no pod template", object.key())))?;
-    // A container beside Redis may be a proxy for it, so any Service of the pod counts unless it leads only to an exporter.
-    let metrics = || roles.exporters.iter().flat_map(|exporter| &exporter.services);
-    let serves_more = |service: &&Object| {
-        let mut ports = service.items_at("/spec/ports");
-        ports.any(|(pointer, _)| !metrics().any(|port| port.key == service.key() && port.pointer == pointer))
-            || service.at("/spec/ports/0").is_none()
-    };
-    let by_services = services(set, &workload).filter(serves_more).filter_map(|service| Exposure::of_service(set, service));
-    let exposes = |Exposure { object, pointer, how }: Exposure<'_>| {
-        let change = match pointer.rsplit('/').next().unwrap_or_default() {
-            "type" => format!("Give {} `type: ClusterIP`.", object.key()),
-            "" => format!("Remove the route to Redis from {}.", object.key()),
-            field => format!("Remove `{field}` from {}.", object.key()),
-        };
-        Failure::violated_at(object.place_of(&pointer), format!("{} {how}", object.key())).fixed_by(change)
-    };
-    Failure::all(by_services.chain(Exposure::of_pod(&workload)).map(exposes))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::manifest::ManifestSet;
     use rstest::rstest;
 
     fn server(name: &str, script: &str) -> String {

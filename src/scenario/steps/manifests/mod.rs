@@ -4,6 +4,7 @@ pub(super) mod claims;
 mod cluster;
 pub(super) mod exposure;
 pub(super) mod kustomization;
+mod openings;
 pub(crate) mod pods;
 mod secrets;
 

@@ -9,10 +9,11 @@ pub(crate) fn ports_of(set: &ManifestSet, workload: &ObjectKey) -> Option<(Objec
     services(set, &workload).next().and_then(|service| Some((service.key(), service.items_at("/spec/ports").next()?.1["port"].as_u64()?)))
 }
 
-/// The Services that select the workload's pods.
+/// The Services that select a pod of the workload.
 pub(crate) fn services<'set>(set: &'set ManifestSet, workload: &Workload<'set>) -> impl Iterator<Item = &'set Object> {
-    let (labels, namespace) = (workload.labels(), workload.object.namespace().to_owned());
-    let selects = move |service: &Object| selector::selects(&service.json["spec"]["selector"], labels);
+    let pods = workload.pod_labels();
+    let namespace = workload.object.namespace().to_owned();
+    let selects = move |service: &Object| pods.iter().any(|labels| selector::selects(&service.json["spec"]["selector"], labels));
     set.of_kind("Service").filter(move |service| service.namespace() == namespace && selects(service))
 }
 

@@ -134,6 +134,21 @@ impl Stage {
         self.record_set(Arc::new(completed.set))
     }
 
+    /// All that the user wrote, also if the scenario runs only what Redis needs.
+    pub(in crate::scenario::steps) async fn whole_set(&mut self) -> Step<Arc<ManifestSet>> {
+        let written = self.written()?;
+        if !self.is_complete {
+            return Ok(written);
+        }
+
+        let rendered = self.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
+        let mut whole = Arc::unwrap_or_clone(self.mutate(rendered)?);
+        // A later step may have applied a variant.
+        whole.objects.retain(|object| written.get(&object.key()).is_none());
+        whole.objects.extend(written.objects.iter().cloned());
+        Ok(Arc::new(whole))
+    }
+
     /// A set of Compose services with the volumes that their pulled images declare.
     pub(in crate::scenario::steps) async fn with_image_volumes(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
         let mut declared = BTreeMap::new();

@@ -1,6 +1,7 @@
 //! Finds the proxies in front of Redis, and the Services through which clients reach them.
 
 mod config;
+mod listeners;
 #[cfg(test)]
 mod tests;
 
@@ -10,6 +11,7 @@ use crate::manifest::{
     object::{index, json},
 };
 use config::{Kind, Purpose, Upstream};
+pub(crate) use listeners::Listener;
 
 /// A container that forwards clients to Redis. It may be listed in [`Roles::clients`] as well.
 #[derive(Clone, Debug)]
@@ -66,10 +68,15 @@ fn command_line(container: &Container<'_>) -> String {
 }
 
 fn kind(container: &Container<'_>) -> Option<Kind> {
+    program(container, &Kind::PROGRAMS)
+}
+
+/// The entry for the first of these programs that its image or its command names.
+fn program<T: Copy>(container: &Container<'_>, known: &[(&str, T)]) -> Option<T> {
     let (image, command) = (container.image().base().replace('_', "-"), command_line(container));
     let programs: Vec<&str> = command.split_whitespace().filter_map(|word| word.rsplit('/').next()).collect();
-    let found = Kind::PROGRAMS.into_iter().find(|(name, _)| image.contains(name) || programs.contains(name));
-    found.filter(|_| !image.contains("exporter")).map(|(_, kind)| kind)
+    let found = known.iter().find(|(name, _)| image.contains(name) || programs.contains(name));
+    found.filter(|_| !image.contains("exporter")).map(|(_, kind)| *kind)
 }
 
 /// The texts that may hold the configuration, with known variables filled in. An init container often copies it into place.
@@ -96,10 +103,15 @@ fn names(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, server: &Se
     if upstream.port.is_some_and(|port| !ports.any(|own| own == port)) {
         return false;
     }
+    is_host_of(set, proxy, upstream, &server.id.workload)
+}
+
+/// Whether the host of such an address is a pod of this workload.
+fn is_host_of(set: &Index<'_>, proxy: &Workload<'_>, upstream: &Upstream, workload: &ObjectKey) -> bool {
     if ["localhost", "127.0.0.1"].contains(&upstream.host.as_str()) {
-        return proxy.object.key() == server.id.workload;
+        return proxy.object.key() == *workload;
     }
-    let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) else { return false };
+    let Some(workload) = set.get(workload).and_then(Workload::of) else { return false };
     // `server.services` leaves out the Services of single pods.
     set.selectors("Service", &workload).any(|service| {
         let address = service.str_at("/spec/clusterIP");

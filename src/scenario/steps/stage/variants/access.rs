@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 const PASSWORD: &str = "password/of+the/derived+variant=";
 /// The Secret that the document names for certificates.
 pub(in crate::scenario::steps) const TLS_SECRET: &str = "redis-tls";
+pub(in crate::scenario::steps) const DERIVED_POLICY: &str = "redis-conformance-restricted";
 const TLS_FOLDER: &str = "/redis-conformance-tls";
 
 /// The containers that are configured for Redis, and the document's servers, which find it by default.
@@ -71,7 +72,7 @@ pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> St
     let labels = field(set, &redis.role.server.id, &redis.template)?["metadata"]["labels"].clone();
     set.add(json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
-        "metadata": { "name": "redis-conformance-restricted", "namespace": redis.workload.namespace },
+        "metadata": { "name": DERIVED_POLICY, "namespace": redis.workload.namespace },
         "spec": { "podSelector": { "matchLabels": labels }, "policyTypes": ["Ingress"], "ingress": [{ "from": peers }] },
     }));
     Ok(())
