@@ -20,5 +20,5 @@ pub use promtool::{Expected, Otherwise, Promtool, PromtoolError};
 pub use query::{Labels, Sample};
 pub use rules::Rule;
 pub(crate) use rules::has_rules;
-pub(crate) use silence::{Blame, why_early, why_silent, wrong_labels};
+pub(crate) use silence::{Blame, at_latest, why_early, why_silent, wrong_labels};
 pub(crate) use stated::Inputs;

@@ -9,6 +9,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
+
 /// One rule, recording or alerting.
 #[derive(Clone, Debug)]
 pub struct Rule {
@@ -21,6 +23,8 @@ pub struct Rule {
     /// Where its query stands.
     pub place: Place,
     json: Value,
+    /// The `interval` of its group, if that is longer than the default of Prometheus.
+    pub(super) long_interval: Option<Duration>,
 }
 
 /// Whether the object holds alerting or recording rules.
@@ -46,7 +50,8 @@ impl Rule {
                     let (alert, record) = (json["alert"].as_str(), json["record"].as_str());
                     let selectors = Selector::of(&query).map_err(|words| (place.clone(), words))?;
                     let name = alert.or(record).unwrap_or_default().to_owned();
-                    rules.push(Self { name, is_alert: alert.is_some(), selectors, place, json: json.clone() });
+                    let long_interval = groups[group]["interval"].as_str().and_then(duration).filter(|time| *time > DEFAULT_INTERVAL);
+                    rules.push(Self { name, is_alert: alert.is_some(), selectors, place, json: json.clone(), long_interval });
                 }
             }
         }
@@ -69,15 +74,15 @@ impl Rule {
 
     /// Its `for`, as it is written and as a time.
     pub(crate) fn pending(&self) -> Option<(&str, Duration)> {
-        const UNITS: [(&str, u64); 7] = [("ms", 0), ("s", 1), ("m", 60), ("h", 3600), ("d", 86_400), ("w", 604_800), ("y", 31_536_000)];
         let written = self.json["for"].as_str()?;
-        let numbers = written.split(char::is_alphabetic).filter(|part| !part.is_empty());
-        let mut seconds: u64 = 0;
-        for (number, unit) in numbers.zip(written.split(char::is_numeric).filter(|part| !part.is_empty())) {
-            let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit)?;
-            seconds = seconds.saturating_add(number.parse::<u64>().ok()?.saturating_mul(*factor));
-        }
-        Some((written, Duration::from_secs(seconds)))
+        Some((written, duration(written)?))
+    }
+
+    /// A copy of an alert with this `for`.
+    pub(super) fn pending_for(&self, seconds: u64) -> Self {
+        let mut rule = self.clone();
+        rule.json["for"] = json!(format!("{seconds}s"));
+        rule
     }
 
     /// Whether its query can be true because a series is missing.
@@ -101,6 +106,18 @@ impl Rule {
     pub fn reads(&self, sample: &Sample) -> bool {
         self.selectors.iter().any(|selector| selector.finds(sample))
     }
+}
+
+/// Reads a time of Prometheus, such as `1h30m`.
+fn duration(written: &str) -> Option<Duration> {
+    const UNITS: [(&str, u64); 7] = [("ms", 0), ("s", 1), ("m", 60), ("h", 3600), ("d", 86_400), ("w", 604_800), ("y", 31_536_000)];
+    let numbers = written.split(char::is_alphabetic).filter(|part| !part.is_empty());
+    let mut seconds: u64 = 0;
+    for (number, unit) in numbers.zip(written.split(char::is_numeric).filter(|part| !part.is_empty())) {
+        let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit)?;
+        seconds = seconds.saturating_add(number.parse::<u64>().ok()?.saturating_mul(*factor));
+    }
+    Some(Duration::from_secs(seconds))
 }
 
 /// The groups that an object holds, and where, unless each field has a place of its own.

@@ -2,7 +2,7 @@
 
 use super::{Course, Rule, Sample, Selector};
 use crate::manifest::Place;
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// One term that is wrong, and how to correct it.
 #[derive(Debug)]
@@ -51,6 +51,24 @@ pub(super) fn with_recordings<'r>(alert: &'r Rule, rules: &'r [Rule]) -> Vec<&'r
     }
 }
 
+/// The rules, with alerts that fire as late as they do if a change comes just after their groups were evaluated.
+pub(crate) fn at_latest(rules: &[Rule]) -> Vec<Rule> {
+    rules.iter().map(|rule| longest_wait(rule, rules).map_or_else(|| rule.clone(), |seconds| rule.pending_for(seconds))).collect()
+}
+
+/// The seconds from a change until an alert fires, if a long `interval` adds to its `for`.
+fn longest_wait(alert: &Rule, rules: &[Rule]) -> Option<u64> {
+    let parts = with_recordings(alert, rules);
+    let intervals: BTreeSet<u64> = parts.iter().filter_map(|rule| rule.long_interval).map(|time| time.as_secs()).collect();
+    if !alert.is_alert || intervals.is_empty() {
+        return None;
+    }
+
+    let pending = alert.pending().map_or(0, |(_, time)| time.as_secs());
+    let rounded = pending.checked_next_multiple_of(alert.long_interval.map_or(1, |time| time.as_secs()))?;
+    Some(intervals.into_iter().fold(rounded, u64::saturating_add))
+}
+
 /// Why no alert fires at `what`. `longest` is the longest `for` that would do.
 pub(crate) fn why_silent(rules: &[Rule], course: &Course, what: &str, longest: Duration) -> Vec<Blame> {
     let shows_it = |selector: &Selector| course.with_new_value().any(|series| series.name() == selector.name());
@@ -70,6 +88,9 @@ pub(crate) fn why_silent(rules: &[Rule], course: &Course, what: &str, longest: D
         if let Some((written, _)) = alert.pending().filter(|(_, time)| *time > longest) {
             let change = format!("Lower the `for` of {} to {}m.", alert.name, longest.as_secs() / 60);
             all.push(Blame::of(alert, &format!("it waits for {written}"), Some(change)));
+        } else if let Some(seconds) = longest_wait(alert, rules).filter(|seconds| *seconds > longest.as_secs()) {
+            let change = format!("Lower the `interval` of the groups that evaluate {}.", alert.name);
+            all.push(Blame::of(alert, &format!("with the `interval` of its rules, it can take {seconds} s"), Some(change)));
         }
         if all.len() == known {
             let change = missing_rate(&parts);

@@ -13,7 +13,7 @@ use crate::{
     scenario::{
         monitoring::{
             Blame, Course, Dashboard, Expected, Inputs, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector,
-            Trouble, Value, monitored, scrapes_more_than, selects_more_than, target, why_early, why_silent, wrong_labels,
+            Trouble, Value, at_latest, monitored, scrapes_more_than, selects_more_than, target, why_early, why_silent, wrong_labels,
         },
         steps::{
             Failure, Premise, Step, World,
@@ -129,7 +129,7 @@ impl Stage {
     /// An alert must fire on these simulated metrics of `what`, at most `limit` after they change.
     async fn an_alert_fires(&self, course: &Course, what: &str, limit: Duration) -> Step {
         let rules = self.rules()?;
-        if evaluate(self.built_ins(), &rules, course, Expected::Alarm(Course::CHANGE + limit)).await?.is_none() {
+        if evaluate(self.built_ins(), &at_latest(&rules), course, Expected::Alarm(Course::CHANGE + limit)).await?.is_none() {
             return Ok(());
         }
         let blames = why_silent(&rules, course, what, limit.saturating_sub(EVALUATION));
@@ -561,7 +561,8 @@ declare!(the_alert_fires: ReadsMonitoring);
 async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> Step {
     let (course, mut rules) = stated_metrics_and_rules(world, Some(&name))?;
     rules.retain(|rule| !rule.is_alert || rule.name == name);
-    let alerts = Inputs::all(&rules, &course);
+    let delayed = at_latest(&rules);
+    let alerts = Inputs::all(&delayed, &course);
     let reads_a_change = alerts.iter().any(|inputs| course.with_new_value().any(|series| inputs.reads(series)));
     if !firing(&rules, &alerts, &course, limit.0).await?.is_empty() {
         let unchanged =
