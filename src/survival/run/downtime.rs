@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+const RETENTION: &str = "persistentVolumeClaimRetentionPolicy";
 /// Its arguments are the data directory and the names of the data files.
 const REMOVE: &str = r#"cd "$0" && rm -rf "./$1" "./$2" "./$3""#;
 
@@ -25,8 +26,16 @@ impl Run {
         let (target, members, mut scaled) = (self.target(), self.view().members, Vec::new());
         self.begin_fault(&members, &format!("is stopped for {} s", time.as_secs_f64()));
         for key in workloads.iter().filter(|key| key.kind != "Pod") {
-            scaled.push((key, target.get(key).await?.unwrap_or_default()["spec"]["replicas"].take()));
-            target.patch(key, &json!({ "spec": { "replicas": 0 } })).await?;
+            let live = target.get(key).await?.unwrap_or_default();
+            let mut stopped = json!({ "replicas": 0 });
+            let mut restored = json!({ "replicas": live["spec"]["replicas"] });
+            // An outage deletes no claim.
+            if live["spec"][RETENTION]["whenScaled"] == "Delete" {
+                stopped[RETENTION] = json!({ "whenScaled": "Retain" });
+                restored[RETENTION] = json!({ "whenScaled": "Delete" });
+            }
+            scaled.push((key, restored));
+            target.patch(key, &json!({ "spec": stopped })).await?;
         }
         // A StatefulSet would stop one pod after the other.
         let pods: BTreeMap<_, _> = members.iter().map(|member| (&member.uid, self.deployment.pod(member))).collect();
@@ -36,8 +45,8 @@ impl Run {
         });
         self.during(try_join_all(deletions)).await?;
         self.pass(time).await?;
-        for (key, replicas) in scaled {
-            target.patch(key, &json!({ "spec": { "replicas": replicas } })).await?;
+        for (key, restored) in scaled {
+            target.patch(key, &json!({ "spec": restored })).await?;
         }
         for pod in workloads.iter().filter(|key| key.kind == "Pod").filter_map(|key| self.plan.set.get(key)) {
             target.apply(std::slice::from_ref(pod)).await?;

@@ -35,10 +35,15 @@ declare!(the_node_is_drained: InjectsFault, NeedsNodes, DisturbsCluster);
 /// Evicts the node's pods as `kubectl drain` does. It takes no pods until the fault is healed.
 #[when(expr = "the node of {victim} is drained")]
 async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
+    require_evictable_pods(world)?;
+    inject_fault(world, victim.0, FaultKind::DrainNode).await
+}
+
+fn require_evictable_pods(world: &World) -> Step {
     if world.stage.redis().map(|redis| redis.workload.kind == "DaemonSet" || redis.of_compose)? {
         return Err(Failure::skipped("a drain evicts neither a DaemonSet nor a Compose service"));
     }
-    inject_fault(world, victim.0, FaultKind::DrainNode).await
+    Ok(())
 }
 
 /// The volume is tied to the lost node, so the new pod must wait for it. With a StatefulSet there may be no new pod yet.
@@ -75,6 +80,7 @@ declare!(the_nodes_are_drained: InjectsFault, NeedsNodes, DisturbsCluster);
 /// Drains each node and reopens it before the next. Then waits until every Redis is ready and all agree on one master.
 #[when("the nodes that run Redis are drained, one after the other")]
 async fn the_nodes_are_drained(world: &mut World) -> Step {
+    require_evictable_pods(world)?;
     // The pod before must be ready first.
     let limit = world.stage.start_limit()?;
     let drain = async |run: &Run| {
@@ -92,7 +98,7 @@ async fn the_nodes_are_drained(world: &mut World) -> Step {
     };
     world.inject_with(Some(Event::NodeDrained), drain).await?;
     world.redis_becomes_ready(None).await?;
-    sentinels::agreed(world).await.map(drop)
+    sentinels::settled(world).await.map(drop)
 }
 
 declare!(the_whole_cluster_is_restarted: InjectsFault, DisturbsCluster);

@@ -6,7 +6,7 @@ use crate::{
         wait::{Look, Until},
     },
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World, stage::obstacles::missing_image, survival::diagnose},
+    scenario::steps::{Failure, Premise, Step, World, stage::obstacles::missing_image, survival::diagnose},
     survival::{
         replies,
         run::{Goal, Run},
@@ -50,6 +50,17 @@ pub(in crate::scenario::steps) async fn down_after_time(world: &mut World) -> St
 pub(in crate::scenario::steps) async fn agreed(world: &mut World) -> Step<Rc<Run>> {
     let down_after = down_after_time(world).await?;
     agreed_after(world, down_after).await
+}
+
+/// Whether the steps expect Sentinels.
+fn is_watched(world: &World) -> Step<bool> {
+    // The built-in documents promise Sentinels, so a set without them must not pass. A team may run plain replicas.
+    Ok(world.stage.case.is_built_in() || !world.stage.roles()?.sentinels.is_empty())
+}
+
+/// Waits until the pods have started and agree on their masters, with or without Sentinels.
+pub(in crate::scenario::steps) async fn settled(world: &mut World) -> Step<Rc<Run>> {
+    if is_watched(world)? { agreed(world).await } else { agreed_after(world, Duration::ZERO).await }
 }
 
 /// The same, where a lost master is missed after `down_after`.
@@ -107,8 +118,7 @@ declare!(one_is_master: IgnoresData);
 #[given(expr = "there is one master with {int} replicas")]
 #[then(expr = "there is one master with {int} replicas")]
 async fn one_is_master(world: &mut World, replicas: u64) -> Step {
-    // The built-in documents promise Sentinels, so a set without them must not pass. A team may run plain replicas.
-    let is_watched = world.stage.case.is_built_in() || !world.stage.roles()?.sentinels.is_empty();
+    let is_watched = is_watched(world)?;
     let down_after = if is_watched { down_after_time(world).await? } else { Duration::ZERO };
     if world.run().await?.view().topology() == Topology::Cluster {
         let instead = "send \"INFO replication\" to each master and check the field \"connected_slaves\"";
@@ -146,8 +156,27 @@ declare!(master_and_replicas_have_every_write: ChecksWrites);
 /// Waits until the replicas are up to date and then reads back all acknowledged writes from each Redis.
 #[then("master and replicas have every acknowledged write")]
 async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
-    let (ledger, run) = (world.ledger().await?, all_agree(world).await?);
+    let ledger = world.ledger().await?;
+    if world.run().await?.view().topology() == Topology::Cluster {
+        return Err(Failure::skipped("each master of a Redis Cluster has only its own keys; write: no acknowledged writes are lost"));
+    }
+
+    let settling = settled(world).await.map(drop);
+    let run = world.run().await?;
+    if let Err(failure) = settling {
+        // Sentinels that disagree lose no data. The built-in runbooks rely on this step to show that the whole set is healthy.
+        if world.stage.case.is_built_in() || !all_follow_one_master(&run) {
+            return Err(failure);
+        }
+        world.warn(failure)?;
+    }
+    world.premise(Premise::AtLeastOne("replica"), run.expected_pods(false) > 1);
     each_has(world, &run, &ledger).await
+}
+
+fn all_follow_one_master(run: &Run) -> bool {
+    let view = run.view();
+    view.masters().any(|(master, _)| view.replicas_of(master).count() + 1 == run.expected_pods(false))
 }
 
 /// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
@@ -160,13 +189,15 @@ async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
     world.in_database(0, &["CONFIG", "SET", "rdb-key-save-delay", &delay]).await.map(drop)
 }
 
-/// The `quorum` of each Sentinel must be the smallest majority: 2 of 3, or 3 of 5.
+/// The `quorum` of each Sentinel must be more than half of them, and at most all. A built-in system needs the smallest majority.
 #[then("the quorum is a majority of the Sentinels")]
 async fn their_quorum_is_a_majority(world: &mut World) -> Step {
     let mut failures = Vec::new();
     for (member, monitor) in all_agree(world).await?.view().monitors() {
         let (name, quorum, all) = (&member.pod, monitor.quorum, monitor.other_sentinels + 1);
-        if quorum != all / 2 + 1 {
+        // The built-in documents name the smallest majority.
+        let most = if world.stage.case.is_built_in() { all / 2 + 1 } else { all };
+        if quorum <= all / 2 || quorum > most {
             let seen = format!("the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}", all / 2 + 1);
             let failure = Failure::violated(seen).pointing_to(world.stage.place_of_monitor());
             failures.push(failure.needing_setting("quorum", &(all / 2 + 1).to_string()));
