@@ -6,6 +6,8 @@ use redis_conformance::Deployment;
 use rstest::rstest;
 use std::fs;
 
+mod deployments;
+
 const TYPES: [&str; 8] = ["nothing", "flag", "number", "text", "list", "map", "page", "error"];
 const USUAL_COMMANDS: &str = "ACL BLPOP CLIENT CLUSTER CONFIG DBSIZE DEL EVAL EXISTS EXPIRE FLUSHALL GET HGET HGETALL INCR INFO KEYS \
     LASTSAVE LLEN LRANGE MEMORY MGET OBJECT PING PTTL PUBLISH ROLE SAVE SCAN SET SLOWLOG SMEMBERS TTL TYPE WAIT XINFO XLEN XPENDING ZCARD ZRANGE";

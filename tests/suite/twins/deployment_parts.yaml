@@ -1,0 +1,150 @@
+# The parts from which deployments.txt builds its manifests. `$1` to `$4` are arguments, and empty if they are left out.
+--- # redis: arguments; fields of the pod; sidecars; fields of the StatefulSet
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: redis, namespace: shop}
+spec:
+  serviceName: redis
+  selector: {matchLabels: {app: redis}}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+  $4
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      $2
+      containers: [{name: redis, image: "redis:7.0", args: [$1], volumeMounts: [{name: data, mountPath: /data}]}, $3]
+---
+{apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+--- # pair: fields of the pod; options of the replica
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: redis, namespace: shop}
+spec:
+  serviceName: redis
+  replicas: 2
+  selector: {matchLabels: {app: redis}}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      $1
+      containers:
+        - name: redis
+          image: redis:7.0
+          command:
+            - sh
+            - -c
+            - |
+              if [ "$HOSTNAME" = redis-0 ]; then exec redis-server --appendonly yes --repl-diskless-sync-delay 0; fi
+              exec redis-server --replicaof redis-0.redis 6379 $2
+          volumeMounts: [{name: data, mountPath: /data}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: redis, namespace: shop}
+spec: {clusterIP: None, selector: {app: redis}, ports: [{port: 6379}]}
+--- # sentinels: quorum
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: sentinel, namespace: shop}
+spec:
+  replicas: 3
+  selector: {matchLabels: {app: sentinel}}
+  template:
+    metadata: {labels: {app: sentinel}}
+    spec:
+      containers:
+        - name: sentinel
+          image: redis:7.0
+          command:
+            - sh
+            - -c
+            - |
+              until redis-cli -h redis-0.redis INFO replication | grep -q state=online; do sleep 0.2; done
+              echo sentinel resolve-hostnames yes > /tmp/s.conf
+              echo sentinel monitor main redis-0.redis 6379 $1 >> /tmp/s.conf
+              exec redis-sentinel /tmp/s.conf
+--- # pod: name; image; fields of the container; the file /conf/main.conf
+apiVersion: v1
+kind: Pod
+metadata: {name: $1, namespace: shop, labels: {app: $1}}
+spec:
+  containers: [{name: $1, image: "$2", volumeMounts: [{name: conf, mountPath: /conf}], $3}]
+  volumes: [{name: conf, configMap: {name: $1}}]
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: $1, namespace: shop}, data: {main.conf: "$4"}}
+--- # app: name; more labels; fields of the container
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: $1, namespace: shop}
+spec:
+  serviceName: $1
+  selector: {matchLabels: {app: $1}}
+  template:
+    metadata: {labels: {app: $1, $2}}
+    spec: {containers: [{name: main, image: example.invalid/app, $3}]}
+--- # client: name
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: $1, namespace: shop}
+spec:
+  serviceName: $1
+  selector: {matchLabels: {app: $1}}
+  template:
+    metadata: {labels: {app: $1, tier: back}}
+    spec: {containers: [{name: main, image: example.invalid/app, env: [{name: REDIS_URL, value: "redis://redis:6379"}]}]}
+--- # job: script
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: backup, namespace: shop}
+spec:
+  schedule: "@yearly"
+  jobTemplate:
+    spec:
+      template:
+        metadata: {labels: {tier: back}}
+        spec: {restartPolicy: Never, containers: [{name: main, image: "redis:7.0", command: [sh, -c, "$1"]}]}
+--- # service: name; fields
+{apiVersion: v1, kind: Service, metadata: {name: $1, namespace: shop}, spec: {$2}}
+--- # public: selector; port
+{apiVersion: v1, kind: Service, metadata: {name: public, namespace: shop}, spec: {type: LoadBalancer, selector: {$1}, ports: [{port: $2}]}}
+--- # route: Service; port
+apiVersion: gateway.networking.k8s.io/v1alpha2
+kind: TCPRoute
+metadata: {name: to-$2, namespace: shop}
+spec: {rules: [{backendRefs: [{name: $1, port: $2}]}]}
+--- # admit: labels; more peers
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: in, namespace: shop}
+spec: {podSelector: {matchLabels: {app: redis}}, ingress: [{from: [{podSelector: {matchLabels: {$1}}}, $2]}]}
+--- # egress: peers
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: out, namespace: shop}
+spec: {podSelector: {matchLabels: {app: redis}}, policyTypes: [Egress], egress: [{to: [$1]}]}
+--- # budget: fields
+{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: redis, namespace: shop}, spec: {selector: {matchLabels: {app: redis}}, $1}}
+--- # password: value; fields of its volume
+{apiVersion: v1, kind: Secret, metadata: {name: login, namespace: shop}, stringData: {password: "$1"}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: redis, namespace: shop}
+spec:
+  containers:
+    - name: redis
+      image: redis:7.0
+      args: [--requirepass, $(PASSWORD)]
+      env: [{name: PASSWORD, valueFrom: {secretKeyRef: {name: login, key: password}}}]
+      volumeMounts: [{name: login, mountPath: /login}]
+  volumes: [{name: login, secret: {secretName: login, $2}}]
+--- # alert: interval
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {name: jobs}
+spec: {groups: [{name: jobs, interval: $1, rules: [{alert: Full, expr: jobs > 5, for: 1m}]}]}
+--- # compose: fields of Redis; another service
+services:
+  redis: {image: "redis:7.0", $1}
+  $2
