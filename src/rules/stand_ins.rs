@@ -119,7 +119,23 @@ fn not_found(line: &str) -> Option<&str> {
 
 /// How a symptom is known.
 pub(super) fn source(context: &Context<'_>) -> Source {
-    tool_of_probe(context).or_else(|| data_format(context)).map(Source::from).or_else(|| plugin_policy(context)).unwrap_or(Source::Observed)
+    let lack = tool_of_probe(context).or_else(|| data_format(context)).or_else(|| protected_mode(context));
+    lack.map(Source::from).or_else(|| plugin_policy(context)).unwrap_or(Source::Observed)
+}
+
+/// The server refuses other hosts, and that of the image may not: before Redis 7 a `bind` admits them, and a vendor has its own default.
+fn protected_mode(context: &Context<'_>) -> Option<Lack> {
+    let problem = context.problem_of(&[ProblemKind::Protected])?;
+    let server = context.server();
+    let may_bind = server.config.setting("bind").is_some() || server.config.unknown("bind").is_some();
+    let is_open_by_bind = server.id.image.major().is_some_and(|major| major < 7) && may_bind;
+    let is_left_to_vendor = !server.id.image.is_official() && !context.facts.may_set(server, &["protected-mode"]);
+    if !is_open_by_bind && !is_left_to_vendor {
+        return None;
+    }
+
+    let image = context.facts.container(server)?.json["image"].as_str()?;
+    Some(StandIn::observed(context.observation, image)?.lack("an exception from protected mode", &problem.text))
 }
 
 /// The servers never reached each other, and a policy that the run does not enforce may allow that.

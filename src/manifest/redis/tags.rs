@@ -110,6 +110,11 @@ pub(crate) enum Readable {
 }
 
 impl ImageRef {
+    /// The settings that came after Redis 7.0, each with the first version that is known to have it.
+    pub(crate) fn later_settings() -> impl Iterator<Item = (&'static str, (u32, u32))> {
+        VERSIONS.iter().flat_map(|row| row.new_settings.split_whitespace().map(|name| (name, row.since)))
+    }
+
     /// The oldest and the newest version that the tag may stand for. `7` is any 7.x, and `latest` any version.
     pub(crate) fn versions(&self) -> [(u32, u32); 2] {
         let version = self.tag.as_deref().and_then(|tag| tag.split('-').next()).unwrap_or_default();

@@ -15,6 +15,7 @@ mod postgres;
 mod redis;
 mod reference;
 mod registry;
+mod settings;
 pub(crate) mod shell;
 pub(in crate::targets) mod skeleton;
 
@@ -94,6 +95,8 @@ pub struct Programs {
     built_ins: BuiltIns,
     redis: Result<Vec<Redis>, String>,
     chosen: Vec<Chosen>,
+    /// The first version of Redis that has all settings of the manifests.
+    needed_version: Option<(u32, u32)>,
     /// Where images come from; without it programs of this machine stand for them.
     source: Option<Arc<Source>>,
     /// Those that were reported so far, by any copy.
@@ -123,7 +126,15 @@ impl Programs {
     /// in `images` goes first: image → program.
     pub(crate) fn new(built_ins: BuiltIns, images: &BTreeMap<String, PathBuf>) -> Self {
         let own = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe"));
-        let found = Self { own, built_ins, redis: Redis::find(), chosen: Vec::new(), source: None, replacements: Arc::default() };
+        let found = Self {
+            own,
+            built_ins,
+            redis: Redis::find(),
+            chosen: Vec::new(),
+            needed_version: None,
+            source: None,
+            replacements: Arc::default(),
+        };
         images.iter().fold(found, |programs, (image, program)| programs.with(image, program))
     }
 
@@ -140,6 +151,7 @@ impl Programs {
             built_ins: BuiltIns::default(),
             redis: Err("none".into()),
             chosen: Vec::new(),
+            needed_version: None,
             source: None,
             replacements: Arc::default(),
         }
@@ -261,8 +273,8 @@ impl Programs {
             (Some(chosen), _) if reference::repository(image) == "redis" || image.is_official() => {
                 chosen.redis.as_ref().map(Result::as_ref)
             }
-            (None, Ok(all)) if is_redis => redis::nearest(all, image.tag.as_deref().unwrap_or_default()).map(Ok),
-            (None, Ok(all)) if reference::is_valkey(image) => redis::nearest(all, BEFORE_VALKEY).map(Ok),
+            (None, Ok(all)) if is_redis => redis::choose(all, image.tag.as_deref().unwrap_or_default(), self.needed_version).map(Ok),
+            (None, Ok(all)) if reference::is_valkey(image) => redis::choose(all, BEFORE_VALKEY, self.needed_version).map(Ok),
             (None, Err(reason)) if is_redis || reference::is_valkey(image) => Some(Err(reason)),
             _ => None,
         }
@@ -325,6 +337,10 @@ impl Programs {
             return Ok(if reference::is_valkey(&reference) { of_valkey(official, &reference, &self.own) } else { official });
         }
         if let Some(Chosen { program, .. }) = self.chosen_for(&reference) {
+            if program.extension().is_some_and(|extension| ["tar", "tgz", "gz"].iter().any(|archive| extension == *archive)) {
+                let reason = format!("{} is an archive, and `images:` takes a program; use `docker load` instead", program.display());
+                return Err(lacking(image, reason));
+            }
             return Ok(named(&program.file_name().unwrap_or_default().to_string_lossy(), program, Vec::new()));
         }
         if reference::repository(&reference) == CLIENT_IMAGE {
@@ -383,8 +399,10 @@ fn official(redis: &Redis, own: &Path, tag: &str) -> Image {
     if redis::major(tag).or_else(|| redis::major(&redis.version)).is_some_and(|major| major >= 8) {
         files.push((entrypoint::SINCE_8, String::new()));
     }
-    if redis::is_before_6_2(tag) && !redis::is_before_6_2(&redis.version) {
-        files.push((entrypoint::BEFORE_6_2, String::new()));
+    for (version, mark) in [((6, 2), entrypoint::BEFORE_6_2), ((7, 0), entrypoint::BEFORE_7)] {
+        if redis::is_before(tag, version) && !redis::is_before(&redis.version, version) {
+            files.push((mark, String::new()));
+        }
     }
     let mut image = base();
     image.environment.push(("REDIS_VERSION".into(), redis.version.clone()));
@@ -445,6 +463,7 @@ mod tests {
             built_ins: BUILT_INS,
             redis: Ok(vec![redis]),
             chosen: Vec::new(),
+            needed_version: None,
             source: None,
             replacements: Arc::default(),
         }
@@ -532,6 +551,12 @@ mod tests {
         assert_eq!((remark("redis:7-alpine"), remark("redis:7.2")), (None, Some("redis:7.2: Redis 7.0.15 runs in its place".into())));
         assert_eq!(remark("valkey/valkey:7-alpine").as_deref(), Some("valkey/valkey:7-alpine: Redis 7.0.15 runs in its place"));
         assert!(remark("busybox").is_some_and(|remark| remark.contains("the shell and the tools of this machine")));
+    }
+
+    #[test]
+    fn an_archive_is_not_run_as_a_program() {
+        let refused = programs().with("redis:7", "/opt/redis.tar").image("redis:7").expect_err("no program");
+        assert!(refused.reason.contains("is an archive"), "{refused}");
     }
 
     #[test]

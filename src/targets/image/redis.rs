@@ -63,6 +63,13 @@ impl Redis {
         answered.collect()
     }
 
+    /// Whether it exits on this setting. Blocks for some milliseconds.
+    pub(super) fn refuses(&self, setting: &str, value: &str) -> bool {
+        // The invalid port ends a server that accepts the setting, before it opens anything.
+        let output = Command::new(&self.server).args([&format!("--{setting}"), value, "--port", "none"]).output();
+        output.is_ok_and(|output| String::from_utf8_lossy(&output.stderr).contains(setting))
+    }
+
     /// Whether the version is one that the tag means; a tag without a number means any.
     pub(crate) fn is(&self, tag: &str) -> bool {
         alike(&self.version, tag) == numbers(tag).len()
@@ -75,8 +82,18 @@ fn others(server: &Path) -> BTreeMap<String, PathBuf> {
     tools.chain(CHECKS.map(|name| (name.to_owned(), server.to_owned()))).collect()
 }
 
+/// The nearest server. If that lacks settings which came with the version `needed` and which the image has, the oldest one with them.
+pub(super) fn choose<'a>(all: &'a [Redis], tag: &str, needed: Option<(u32, u32)>) -> Option<&'a Redis> {
+    let nearest = nearest(all, tag)?;
+    let Some(needed) = needed.filter(|needed| is_before(&nearest.version, *needed) && !is_before(tag, *needed)) else {
+        return Some(nearest);
+    };
+    let later = all.iter().filter(|redis| !is_before(&redis.version, needed));
+    Some(later.min_by_key(|redis| numbers(&redis.version)).unwrap_or(nearest))
+}
+
 /// The server whose version has most in common with the tag, and of several the newest. A tag that is older than all gets the oldest.
-pub(super) fn nearest<'a>(all: &'a [Redis], tag: &str) -> Option<&'a Redis> {
+fn nearest<'a>(all: &'a [Redis], tag: &str) -> Option<&'a Redis> {
     let oldest = all
         .iter()
         .min_by_key(|redis| numbers(&redis.version))
@@ -90,11 +107,11 @@ fn alike(version: &str, tag: &str) -> usize {
     numbers(version).iter().zip(numbers(tag)).take_while(|(one, other)| *one == other).count()
 }
 
-/// Whether a version or a tag means a Redis before 6.2; `6` means the last one that begins so.
-pub(super) fn is_before_6_2(text: &str) -> bool {
+/// Whether a version or a tag means a Redis before this one; `6` means the last one that begins so.
+pub(super) fn is_before(text: &str, version: (u32, u32)) -> bool {
     match numbers(text)[..] {
-        [major] => major < 6,
-        [major, minor, ..] => (major, minor) < (6, 2),
+        [major] => major < version.0,
+        [major, minor, ..] => (major, minor) < version,
         [] => false,
     }
 }
@@ -117,6 +134,17 @@ mod tests {
 
     fn redis(version: &str) -> Redis {
         Redis { server: format!("/opt/{version}/redis-server").into(), version: version.into(), others: BTreeMap::new() }
+    }
+
+    #[rstest]
+    #[case::nothing_is_needed("7.2.5", None, "7.0.15")]
+    #[case::the_image_has_it("7.2.5", Some((7, 2)), "8.0.1")]
+    #[case::a_floating_tag("7-alpine", Some((7, 4)), "8.0.1")]
+    #[case::the_image_refuses_it_too("7.2.5", Some((7, 4)), "7.0.15")]
+    #[case::no_server_has_it("8.6", Some((8, 6)), "8.2.3")]
+    fn a_later_server_runs_for_a_setting_of_the_image(#[case] tag: &str, #[case] needed: Option<(u32, u32)>, #[case] version: &str) {
+        let all = [redis("7.0.15"), redis("8.2.3"), redis("8.0.1")];
+        assert_eq!(choose(&all, tag, needed).expect("a server").version, version);
     }
 
     #[rstest]

@@ -7,8 +7,11 @@ use crate::manifest::{
 };
 use std::{
     collections::BTreeMap,
+    fs::{self, Permissions},
+    io,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
-    sync::OnceLock,
+    sync::{Mutex, OnceLock, PoisonError},
 };
 
 /// Images with nothing but a shell and its tools, by the end of their repository; those of the second part are made of a busybox.
@@ -35,28 +38,30 @@ pub(super) fn shell(image: &ImageRef) -> Image {
     Image { programs, command: vec!["sh".into()], ..base() }
 }
 
-/// The tools of BusyBox for a container of Alpine; none if one of its commands would not work with them.
-pub(crate) fn applets_for(set: &Index<'_>, container: &Container<'_>) -> &'static BTreeMap<String, PathBuf> {
-    static NONE: BTreeMap<String, PathBuf> = BTreeMap::new();
-    if applets().is_empty() || needs_other_tools(&Script::possible_commands(set, container)) { &NONE } else { applets() }
+/// The tools of BusyBox that would not work for the commands of a container. Those of this machine run in their place.
+pub(crate) fn replaced_tools(set: &Index<'_>, container: &Container<'_>) -> Vec<&'static str> {
+    incomplete_tools(&Script::possible_commands(set, container))
 }
 
 /// It also searches arguments and input, which `trap`, `xargs` or a shell may run. One match too many only gives a record.
-fn needs_other_tools(commands: &[Command]) -> bool {
+fn incomplete_tools(commands: &[Command]) -> Vec<&'static str> {
     let text = commands.iter().flat_map(Command::lines).collect::<Vec<_>>().join("\n").replace("\\\n", " ");
-    // Only Alpine's C library knows `\d`. The stand-in has a `grep` for that, which the shell of a static BusyBox would pass over.
-    let needs_own_grep = text.contains("grep") && text.contains(r"\d");
-    needs_own_grep || text.split(['\n', ';', '|', '&']).any(has_missing_option)
-}
+    let mut tools = Vec::new();
 
-fn has_missing_option(command: &str) -> bool {
+    // Only Alpine's C library knows `\d`. The stand-in has a `grep` for that.
+    if text.contains("grep") && text.contains(r"\d") {
+        tools.extend(["egrep", "grep"]);
+    }
     for (tool, option) in MISSING_OPTIONS {
-        let mut arguments = command.split([' ', '\t', '"', '\'', '=', '(', '/']).skip_while(|word| *word != tool);
-        if arguments.any(|word| is_option(word, option)) {
-            return true;
+        if text.split(['\n', ';', '|', '&']).any(|command| has_option(command, tool, option)) {
+            tools.push(tool);
         }
     }
-    false
+    tools
+}
+
+fn has_option(command: &str, tool: &str, option: &str) -> bool {
+    command.split([' ', '\t', '"', '\'', '=', '(', '/']).skip_while(|word| *word != tool).any(|word| is_option(word, option))
 }
 
 fn is_option(word: &str, option: &str) -> bool {
@@ -67,9 +72,45 @@ fn is_option(word: &str, option: &str) -> bool {
     }
 }
 
-/// Whether a tool of BusyBox stays for a script that needs those of this machine: it is complete, and the machine has none of its name.
-pub(crate) fn fills_a_gap(tool: &str) -> bool {
-    MISSING_OPTIONS.iter().all(|(incomplete, _)| *incomplete != tool) && !is_on_machine(tool)
+/// Writes a copy of BusyBox below `folder` that does not know these tools, and returns its path.
+///
+/// The shell of a static BusyBox runs its own tools whatever PATH says, and has no option against that.
+pub(crate) fn busybox_without(busybox: &Path, tools: &[&str], folder: &Path) -> io::Result<PathBuf> {
+    // The containers of a pod start at the same time.
+    static WRITING: Mutex<()> = Mutex::new(());
+
+    let folder = folder.join(format!("without-{}", tools.join("-")));
+    let copy = folder.join("busybox");
+
+    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    if !copy.exists() {
+        let mut program = fs::read(busybox)?;
+        let names: Vec<&str> = applets().keys().map(String::as_str).collect();
+        rename_applets(&mut program, &names, tools)?;
+        fs::create_dir_all(&folder)?;
+        let unfinished = copy.with_extension("new");
+        fs::write(&unfinished, program)?;
+        fs::set_permissions(&unfinished, Permissions::from_mode(0o755))?;
+        fs::rename(unfinished, &copy)?;
+    }
+    Ok(copy)
+}
+
+/// Changes the last letter of each tool in the program's table of `names`. BusyBox searches the table in order, so it stays sorted.
+fn rename_applets(program: &mut [u8], names: &[&str], tools: &[&str]) -> io::Result<()> {
+    for row in names.windows(3).filter(|row| tools.contains(&row[1])) {
+        let entries = row.join("\0");
+        let Some(start) = program.windows(entries.len()).position(|bytes| bytes == entries.as_bytes()) else {
+            return Err(io::Error::other(format!("its table of tools has no {}", row[1])));
+        };
+        let last_letter = &mut program[start + row[0].len() + row[1].len()];
+        if row[2].starts_with(row[1]) {
+            *last_letter -= 1;
+        } else {
+            *last_letter += 1;
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn is_on_machine(tool: &str) -> bool {
@@ -113,7 +154,16 @@ mod tests {
     #[case("R=$(echo PING | nc -w 1 redis 6379 | grep -v a)", false)]
     fn an_option_counts_only_for_its_tool(#[case] script: &str, #[case] expected: bool) {
         let commands = crate::manifest::roles::commands_of(&["sh", "-c", script].map(Into::into));
-        assert_eq!(needs_other_tools(&commands), expected);
+        assert_eq!(!incomplete_tools(&commands).is_empty(), expected);
+    }
+
+    #[test]
+    fn renamed_tools_keep_their_order() {
+        let names = ["fgrep", "find", "findfs", "nbd-client", "nc", "netstat"];
+        let mut program = format!("find\0{}", names.join("\0")).into_bytes();
+        rename_applets(&mut program, &names, &["find", "nc"]).expect("a table");
+        assert_eq!(program, b"find\0fgrep\0finc\0findfs\0nbd-client\0nd\0netstat");
+        assert!(rename_applets(&mut program, &names, &["nc"]).is_err());
     }
 
     #[rstest::rstest]
@@ -128,7 +178,7 @@ mod tests {
         }});
         let set = ManifestSet { objects: [files, pod].map(|json| Object::made(json, Place::default())).into(), remarks: Vec::new() };
         let redis = Workload::of(&set.objects[1]).and_then(|pod| pod.containers().last()).expect("a container");
-        assert_eq!(needs_other_tools(&Script::possible_commands(&Index::of(&set), &redis)), expected);
+        assert_eq!(replaced_tools(&Index::of(&set), &redis) == ["find"], expected);
     }
 
     #[rstest::rstest]

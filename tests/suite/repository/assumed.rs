@@ -307,3 +307,39 @@ fn a_built_in_guarantee_names_its_help_on_a_copy_of_the_example(#[case] selectio
 fn projects_get_the_answers_recorded_from_docker_compose() {
     Repository::of(&[]).shell(&format!("'{}/ci/compose' ours '{PROGRAM}'", env!("CARGO_MANIFEST_DIR"))).passes();
 }
+
+#[rstest]
+#[case::a_bind_before_7("redis:6.2.5", "--protected-mode yes --bind 0.0.0.0", 0, "OWN-1")]
+#[case::no_bind("redis:6.2.5", "--protected-mode yes", 1, "error[protected-mode]")]
+#[case::a_bind_since_7("redis:7.0", "--protected-mode yes --bind 0.0.0.0", 1, "error[protected-mode]")]
+#[case::an_option_of_the_build("redis:7.0", "--activedefrag yes", 0, "OWN-1")]
+fn a_stand_in_takes_the_settings_as_its_image_does(#[case] image: &str, #[case] options: &str, #[case] exit: i32, #[case] words: &str) {
+    verify(&compose(image, &format!("command: {options}")), &format!("Given Redis runs\n{PING}"), "").is(exit, &[words]);
+}
+
+#[rstest]
+fn a_setting_that_the_stand_in_runs_without_is_not_violated(#[values("activedefrag", "protected-mode")] setting: &str) {
+    let manifests = compose("redis:6.2", &format!("command: --bind 0.0.0.0 --{setting} yes"));
+    let answer = verify(&manifests, &format!("Given Redis runs\nThen the setting \"{setting}\" of each master is \"yes\""), "");
+    // The Redis of this machine may be like that of the image.
+    if answer.code != 0 {
+        answer.is(4, &[&format!("runs without {setting}")]);
+    }
+}
+
+#[test]
+fn a_sentinel_before_6_2_monitors_a_name() {
+    let script = "until redis-cli -h redis ping; do sleep 0.1; done; echo sentinel monitor m redis 6379 1 > s; exec redis-sentinel s";
+    let manifests = format!("{}  watch: {{image: 'redis:6.0', command: [sh, -c, '{script}']}}\n", compose("redis:6.0", ""));
+    let steps = "Given Redis runs\nWhen \"PING\" is sent to each Sentinel\nThen the answer is \"PONG\"";
+    verify(&manifests, steps, "").is(0, &["OWN-1"]);
+}
+
+#[rstest]
+#[case(r#"echo a1 | grep -qE "a\d""#)]
+#[case("touch a && find a -delete && [ ! -e a ]")]
+fn one_replaced_tool_leaves_the_shell_and_tools_of_busybox(#[case] command: &str) {
+    let script = format!("{command} && [ a == a ] && sed --help 2>&1 | grep -q BusyBox && exec redis-server");
+    let manifests = compose("redis:7.0-alpine", &format!("command: [sh, -c, '{script}']"));
+    verify(&manifests, &format!("Given Redis runs\n{PING}"), "").is(0, &["OWN-1"]);
+}

@@ -21,14 +21,24 @@ struct StandIn {
     image: ImageRef,
     is_other_version: bool,
     may_be_later: bool,
+    /// The settings that are on in the manifests, and that the stand-in may run without.
+    turned_off: Vec<String>,
 }
 
 impl StandIn {
     fn of(stage: &Stage) -> Option<Self> {
-        let id = stage.redis().ok()?.role.server.id;
+        let server = stage.redis().ok()?.role.server;
+        let id = server.id;
         let written = stage.set().ok()?.get(&id.workload)?.str_at(&format!("{}/image", id.pointer))?.to_owned();
         let applied = stage.applied().ok().filter(|applied| assumed::is_stand_in(stage, applied, &written))?;
+
+        let records = applied.assumed.iter().filter(|record| record.kind == Kind::StandIn);
+        let mut turned_off: Vec<String> = records.map(|record| record.subject.clone()).collect();
+        if id.image.major().is_some_and(|major| major < 7) && server.config.is_on("protected-mode", false) {
+            turned_off.push("protected-mode".to_owned());
+        }
         Some(Self {
+            turned_off,
             is_other_version: applied.other_version(&written).is_some(),
             may_be_later: applied.may_run_later_version(&written),
             written,
@@ -54,6 +64,11 @@ impl StandIn {
         if let Some(setting) = answer.origin.kind.setting().filter(|setting| self.image.may_add_setting(setting)) {
             return (["", NIL].contains(&answer.text.as_str()) || answer.status.is_error())
                 .then(|| self.record(Effect::Decides, &format!("lacks {setting}")));
+        }
+        if let Some(setting) = answer.origin.kind.setting().filter(|setting| self.turned_off.contains(setting))
+            && !answer.text.contains("yes")
+        {
+            return Some(self.record(Effect::Decides, &format!("runs without {setting}")));
         }
         let command = command?;
         if self.image.lacks_command(&command.name()) {

@@ -45,12 +45,12 @@ pub(super) fn record(set: &ManifestSet, container: &Container<'_>, is_of_server:
         let text = format!("{written} has no {tool}, and its stand-in has; do without it, or run with access to the registry");
         return Some(Assumption::new(Kind::StandIn, Effect::Decides, written, text));
     }
-    let applets = shell::applets_for(&index, container);
+    let replaced = shell::replaced_tools(&index, container);
     let needs_busybox = is_shell || image.is_alpine();
     let mut tools = Vec::new();
     for command in Script::all_commands(&index, container) {
         let differs = if needs_busybox {
-            differs_from_alpine(&command, |tool| applets.contains_key(tool))
+            differs_from_alpine(&command, |tool| shell::applets().contains_key(tool) && !replaced.contains(&tool))
         } else {
             !is_in_debian(command.program()) && is_on_machine(command.program())
         };

@@ -1,5 +1,6 @@
-//! The official image's entry point and its server's one difference: protected mode is off unless asked for.
+//! The official image's entry point and how its server differs from that of this machine: in protected mode, and in old versions.
 
+mod old_sentinel;
 mod since_8;
 
 use super::REDIS;
@@ -21,8 +22,11 @@ pub(super) const NAME: &str = "docker-entrypoint.sh";
 /// An image with this file has the entry point of Redis 8 and later.
 pub(super) const SINCE_8: &str = "/usr/local/share/entrypoint-since-8";
 
-/// In an image with this file any argument switches the built-in save points off, as Redis had it before 6.2.
+/// In an image with this file any argument switches the built-in save points off, and Sentinel takes host names, as before 6.2.
 pub(super) const BEFORE_6_2: &str = "/usr/local/share/save-points-before-6.2";
+
+/// In an image with this file any `bind` turns protected mode off, as before Redis 7.
+pub(super) const BEFORE_7: &str = "/usr/local/share/protected-mode-before-7";
 
 /// An image with this file has the entry point of Valkey, which appends `VALKEY_EXTRA_FLAGS` to any command.
 pub(super) const OF_VALKEY: &str = "/usr/local/share/entrypoint-of-valkey";
@@ -76,9 +80,41 @@ pub(super) fn server(name: &str, given: &[OsString]) -> ExitCode {
             arguments.splice(at..at, [format!("--{setting}").into(), value.into()]);
         }
     }
+
+    if Path::new(BEFORE_7).exists() && is_open_by_bind(given) {
+        arguments.extend(["--protected-mode", "no"].map(OsString::from));
+    }
+    if Path::new(BEFORE_6_2).exists()
+        && is_sentinel(name, given)
+        && let Some(config) = given.first().map(Path::new).filter(|config| config.is_file())
+    {
+        if let Err(error) = old_sentinel::resolve_masters(config) {
+            // Sentinel needs to write the file too, and exits with its own message.
+            eprintln!("{}: {error}", config.display());
+        }
+        arguments.extend(["--sentinel", "resolve-hostnames", "yes"].map(OsString::from));
+    }
+
     // Where `REAL` and `REAL_SENTINEL` lead, without dots, so that `ps` shows it well.
     let program = Path::new("/usr/local/share").join(name);
     failed(name.as_ref(), &Command::new(program).arg0(name).args(arguments).exec())
+}
+
+fn is_sentinel(name: &str, arguments: &[OsString]) -> bool {
+    name == "redis-sentinel" || arguments.iter().any(|argument| argument == "--sentinel")
+}
+
+/// Whether only its `bind` would let other hosts use a server before Redis 7.
+fn is_open_by_bind(arguments: &[OsString]) -> bool {
+    sets(arguments, "protected-mode") && sets(arguments, "bind") && !sets(arguments, "requirepass")
+}
+
+/// Whether an option or the config file has a setting.
+fn sets(arguments: &[OsString], setting: &str) -> bool {
+    let mut options = arguments.iter().filter_map(|argument| argument.to_str()?.strip_prefix("--")?.split(' ').next());
+    // Reading a pipe would take its content from the server.
+    let file = arguments.first().map(Path::new).filter(|file| file.is_file());
+    options.any(|option| option == setting) || file.is_some_and(|file| mentions(file, setting, 8))
 }
 
 fn failed(program: &std::ffi::OsStr, error: &io::Error) -> ExitCode {
@@ -90,7 +126,7 @@ fn failed(program: &std::ffi::OsStr, error: &io::Error) -> ExitCode {
 fn place_for_default(name: &str, arguments: &[OsString], setting: &str) -> Option<usize> {
     let first = arguments.first().map(|first| first.as_bytes());
     let only_prints = matches!(first, Some(b"-v" | b"--version" | b"-h" | b"--help" | b"--test-memory" | b"--check-system"));
-    if name == "redis-sentinel" || only_prints || arguments.iter().any(|argument| argument == "--sentinel") {
+    if only_prints || is_sentinel(name, arguments) {
         return None;
     }
     match first {

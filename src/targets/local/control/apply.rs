@@ -31,6 +31,10 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
         reason: refusal.to_string(),
     };
     for object in objects {
+        cluster.programs().require_settings_of(&object.json);
+    }
+    let programs = cluster.programs().clone();
+    for object in objects {
         if let Some(misfit) = object.misfits().into_iter().next() {
             return Err(refused(object, Refusal::Invalid(misfit)));
         }
@@ -41,7 +45,10 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
     known.sort_by_key(|object| (object.kind() != "Namespace", !matches!(object.kind(), "LimitRange" | "ResourceQuota")));
     for object in known {
         let mut outgoing = object.json.clone();
-        applied.assumed.extend(cluster.options.programs.replace_commands(object, &mut outgoing));
+        applied.assumed.extend(programs.replace_commands(object, &mut outgoing));
+        if let Some(record) = programs.leave_out_settings(|| images(cluster, objects), &mut outgoing) {
+            applied.announce(record);
+        }
         applied.remove_missing_exporters(object, &mut outgoing);
         api::put(&cluster.store, &outgoing, cluster.options.toleration).map_err(|refusal| refused(object, refusal))?;
     }
@@ -50,6 +57,14 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
     let mut seen = std::collections::BTreeSet::new();
     applied.remarks.retain(|remark| seen.insert(remark.clone()));
     Ok(applied)
+}
+
+/// The images of the main containers, in these objects and in those that were applied before.
+fn images(cluster: &Cluster, objects: &[Object]) -> Vec<String> {
+    let live = cluster.store.all();
+    let all = objects.iter().map(|object| &object.json).chain(live.iter().map(|object| &**object));
+    let pods = all.filter_map(|object| object.pointer(fields::pod_spec(text(object, "/kind"))?));
+    pods.flat_map(|pod| list(pod, "/containers")).map(|container| text(container, "/image").to_owned()).collect()
 }
 
 /// Whether this target can carry the object out, and what it says to it.
@@ -86,7 +101,7 @@ fn judge(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Appli
 
 fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Applied) -> Result<(), Unsupported> {
     let Some(spec) = fields::pod_spec(text(&object.json, "/kind")).and_then(|pointer| object.json.pointer(pointer)) else { return Ok(()) };
-    let programs = &cluster.options.programs;
+    let programs = cluster.programs().clone();
     let runs = |container: &Value| programs.image(text(container, "/image")).is_ok();
     let records = fields::classify(object, &runs)?;
     if list(spec, "/containers").iter().any(|container| mentions_redis(text(container, "/image"))) {

@@ -13,6 +13,7 @@ use crate::{
     manifest::{ImageRef, ObjectKey, defaults},
     targets::{
         ContainerRef, Skip, TargetError,
+        image::Programs,
         image_store::Pull,
         links::Cuts,
         local::runtime::{Isolation, Network},
@@ -21,7 +22,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, atomic::AtomicBool},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool},
 };
 use tokio::{sync, sync::RwLock};
 
@@ -29,6 +30,8 @@ use tokio::{sync, sync::RwLock};
 pub(super) struct Cluster {
     pub(super) store: Store,
     pub(super) options: LocalOptions,
+    /// Those of the options, fitted to all that was applied.
+    programs: Mutex<Programs>,
     pub(super) nodes: Nodes,
     pub(super) network: Arc<Network>,
     /// Held for writing while many objects come in at once: controllers then see all or none of them.
@@ -47,6 +50,10 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
+    pub(super) fn programs(&self) -> MutexGuard<'_, Programs> {
+        self.programs.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
     pub(super) fn skips_waits(&self) -> Skip {
         *self.skip.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
@@ -80,6 +87,7 @@ impl Cluster {
             skip: Mutex::default(),
             skipped_until: Mutex::default(),
             suspended: sync::watch::Sender::default(),
+            programs: Mutex::new(options.programs.clone()),
             options,
         };
         cluster.furnish(&names).map_err(|refusal| TargetError::broken("furnishing the cluster", refusal))?;

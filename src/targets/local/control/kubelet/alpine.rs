@@ -7,36 +7,50 @@ use super::super::{
 };
 use crate::{
     base::products,
-    manifest::{Index, ManifestSet, Object, Place, Workload},
+    manifest::{ImageRef, Index, ManifestSet, Object, Place, Workload},
     targets::image::shell,
 };
 use serde_json::Value;
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::{io, path::Path};
 
-pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value, container: &Value) {
-    let applets = applets_of(store, pod, container).unwrap_or_else(shell::applets);
-    let Some(busybox) = applets.get("sh") else {
-        spec.root.programs.retain(|name, program| shell::applets().get(name) != Some(&*program) || shell::fills_a_gap(name));
-        return exec_last_command(&mut spec.command);
+pub(super) fn adapt(spec: &mut ContainerSpec, store: &Store, pod: &Value, container: &Value) -> io::Result<()> {
+    let image = ImageRef::parse(text(container, "/image"));
+    let runs_on_busybox = image.is_alpine() && image.family().is_some() || shell::is_busybox(&image);
+    if spec.root.lower.is_some() || !runs_on_busybox {
+        return Ok(());
+    }
+    let Some(installed) = shell::applets().get("sh") else {
+        exec_last_command(&mut spec.command);
+        return Ok(());
     };
-    for (name, program) in applets {
+    let replaced = replaced_tools(store, pod, container).unwrap_or_default();
+    let busybox = if replaced.is_empty() {
+        installed.clone()
+    } else {
+        // It is removed with the logs.
+        shell::busybox_without(installed, &replaced, &spec.log.with_file_name("busybox"))?
+    };
+
+    spec.root.programs.retain(|_, program| program != installed);
+    if image.base() == "alpine" && replaced.contains(&"grep") {
+        spec.root.programs.insert("grep".to_owned(), std::env::current_exe()?);
+    }
+    for name in shell::applets().keys().filter(|name| !replaced.contains(&name.as_str())) {
         if spec.mounts.iter().all(|mount| mount.target != Path::new("/usr/local/bin").join(name)) {
-            spec.root.programs.entry(name.clone()).or_insert_with(|| program.clone());
+            spec.root.programs.entry(name.clone()).or_insert_with(|| busybox.clone());
         }
     }
-    spec.mounts.push(Mount { source: busybox.clone(), target: "/bin/sh".into(), read_only: true });
+    spec.mounts.push(Mount { source: busybox, target: "/bin/sh".into(), read_only: true });
+    Ok(())
 }
 
-fn applets_of(store: &Store, pod: &Value, container: &Value) -> Option<&'static BTreeMap<String, PathBuf>> {
+fn replaced_tools(store: &Store, pod: &Value, container: &Value) -> Option<Vec<&'static str>> {
     let files = ["ConfigMap", "Secret"].map(|kind| store.list(kind, Some(text(pod, "/metadata/namespace")))).concat();
     let objects = files.iter().map(|file| &**file).chain([pod]).map(|json| Object::made(json.clone(), Place::default())).collect();
     let set = ManifestSet { objects, remarks: Vec::new() };
     let workload = Workload::of(set.objects.last()?)?;
     let container = workload.containers().find(|other| other.json["name"] == container["name"])?;
-    Some(shell::applets_for(&Index::of(&set), &container))
+    Some(shell::replaced_tools(&Index::of(&set), &container))
 }
 
 /// BusyBox's shell becomes the last command of `sh -c`, unless a line break follows it or a trap is set. Debian's shell never does.

@@ -7,14 +7,13 @@ use super::{
         json::{key_of, list, strings, text},
         store::Store,
     },
-    alpine,
     environment::{self, Environment},
     security::{self, OfImage},
     volumes::{self, Volume},
 };
 use crate::{
     manifest::{ImageRef, Quantity, expand_within, guard::Guard},
-    targets::image::{Image, shell},
+    targets::image::Image,
 };
 use serde_json::Value;
 use std::{
@@ -100,7 +99,7 @@ pub(super) fn specification(
     let mut environment = Environment::default();
     let own = std::iter::once(("HOSTNAME".to_owned(), hostname.clone()));
     own.chain(image.environment.iter().cloned()).chain(given.into_pairs()).for_each(|(name, value)| environment.set(name, value));
-    let mut spec = ContainerSpec {
+    Ok(ContainerSpec {
         name: format!("{}-{}", text(pod, "/metadata/name"), text(container, "/name")),
         command,
         environment: environment.into_pairs(),
@@ -112,12 +111,7 @@ pub(super) fn specification(
         mounts,
         memory,
         log,
-    };
-    let runs_on_busybox = reference.is_alpine() && reference.family().is_some() || shell::is_busybox(&reference);
-    if unpacked.is_none() && runs_on_busybox {
-        alpine::adapt(&mut spec, store, pod, container);
-    }
-    Ok(spec)
+    })
 }
 
 /// The pod's host name.

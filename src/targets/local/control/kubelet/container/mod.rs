@@ -190,6 +190,9 @@ impl Worker {
             let pod = self.live_pod()?;
             match start::specification(&self.cluster.store, &pod, spec, image, volumes, log.clone()) {
                 Ok(mut specification) => {
+                    if let Err(error) = super::alpine::adapt(&mut specification, &self.cluster.store, &pod, spec) {
+                        return Some(Err(std::io::Error::other(format!("copying BusyBox: {error}")).into()));
+                    }
                     specification.memory.take_if(|_| self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed));
                     self.record_event(
                         Level::Normal,

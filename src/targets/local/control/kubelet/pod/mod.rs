@@ -84,7 +84,7 @@ impl Worker {
     fn new(cluster: Arc<Cluster>, pod: &Value, runtime: Arc<PodRuntime>) -> Self {
         let all = || list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
         let images: BTreeMap<_, _> =
-            all().map(|spec| (text(spec, "/name").to_owned(), cluster.options.programs.image(text(spec, "/image")))).collect();
+            all().map(|spec| (text(spec, "/name").to_owned(), cluster.programs().image(text(spec, "/image")))).collect();
         let mains = || list(pod, "/spec/containers").iter().map(|spec| text(spec, "/name"));
         let without: Vec<String> = mains().filter(|name| images.get(*name).is_some_and(Result::is_err)).map(str::to_owned).collect();
         // As long as one of them runs the pod is worth having.

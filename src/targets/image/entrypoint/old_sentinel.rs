@@ -1,0 +1,44 @@
+//! Before 6.2, a Sentinel resolves the name of its master once, and keeps only the address in its config file.
+
+use std::{
+    fs, io,
+    net::{IpAddr, SocketAddr, ToSocketAddrs},
+    path::Path,
+};
+
+/// Replaces the names in the file. A later Sentinel would follow a name to a new pod, and so survive more than the image does.
+pub(super) fn resolve_masters(config: &Path) -> io::Result<()> {
+    let text = fs::read_to_string(config)?;
+    let lines = text.split_inclusive('\n').map(|line| with_address(line, resolve).unwrap_or_else(|| line.to_owned()));
+    let resolved: String = lines.collect();
+    if resolved == text { Ok(()) } else { fs::write(config, resolved) }
+}
+
+/// Sentinel itself reports a name that does not resolve.
+fn resolve(host: &str) -> Option<IpAddr> {
+    (host, 0).to_socket_addrs().ok()?.min_by_key(SocketAddr::is_ipv6).map(|address| address.ip())
+}
+
+fn with_address(line: &str, resolve: impl Fn(&str) -> Option<IpAddr>) -> Option<String> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let [sentinel, monitor, name, host, port, quorum] = words[..] else { return None };
+    if !sentinel.eq_ignore_ascii_case("sentinel") || !monitor.eq_ignore_ascii_case("monitor") {
+        return None;
+    }
+    let address = resolve(host.trim_matches(['"', '\'']))?;
+    Some(format!("sentinel monitor {name} {address} {port} {quorum}\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case("SENTINEL monitor main \"main\" 6379 2\r\n", Some("sentinel monitor main 10.0.0.1 6379 2\n"))]
+    #[case("sentinel monitor main gone 6379 2", None)]
+    #[case("#sentinel monitor main main 6379 2", None)]
+    #[case("sentinel monitor main  6379 2", None)]
+    fn only_the_host_of_a_monitor_is_replaced(#[case] line: &str, #[case] expected: Option<&str>) {
+        assert_eq!(with_address(line, |host| (host == "main").then_some([10, 0, 0, 1].into())).as_deref(), expected);
+    }
+}
