@@ -75,7 +75,7 @@ impl Session {
         Self::open_for(what, config, show, keep, keeping, |_| None)
     }
 
-    /// The same for a run whose cases are known, which gets no larger cluster than they need. `planned` is called on clusters only.
+    /// The same for a run whose cases are known, which gets no larger cluster than they need. `planned` is called before the target starts.
     pub(super) fn open_for(
         what: &What,
         config: &Config,
@@ -113,7 +113,7 @@ impl Session {
             cancel,
         };
         let prepared = session.read_manifests(what, config).and_then(|()| {
-            if let Some(cases) = (!what.place.is_local()).then(|| planned(&session)).flatten() {
+            if let Some(cases) = planned(&session) {
                 session.announce(&session.demand(&cases));
             }
             session.prepare(what)

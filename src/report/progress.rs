@@ -70,6 +70,34 @@ impl Running {
     fn step(&self) -> &str {
         if self.step.is_empty() { "is being set up" } else { &self.step }
     }
+
+    fn activity(&self) -> (&str, Option<&str>) {
+        (&self.step, self.waiting.as_ref().map(|waiting| waiting.what.as_str()))
+    }
+}
+
+/// A scenario, and how many others do the same.
+struct Group<'a> {
+    id: &'a str,
+    running: &'a Running,
+    others: usize,
+}
+
+impl Group<'_> {
+    fn name(&self) -> String {
+        if self.others == 0 { self.id.to_owned() } else { format!("{} and {} more", self.id, self.others) }
+    }
+
+    fn line(&self, now: Instant) -> String {
+        let waits = |waiting: &Waiting| format!(" (waits for {}, {})", waiting.what, left(waiting, now));
+        format!("{}  {}{}", self.name(), self.running.step(), self.running.waiting.as_ref().map(waits).unwrap_or_default())
+    }
+}
+
+/// The line for the scenarios that are not shown.
+fn not_shown(groups: &[Group<'_>]) -> Option<String> {
+    let count: usize = groups.iter().skip(SHOWN).map(|group| 1 + group.others).sum();
+    (count > 0).then(|| format!("and {count} more"))
 }
 
 impl Progress {
@@ -81,10 +109,19 @@ impl Progress {
         Self { style, started: now, purpose: Purpose::Verify, selected: Vec::new(), running, pulls, done: 0, finished, shown }
     }
 
-    fn doing(&self, index: usize, running: &Running, now: Instant) -> String {
-        let id = self.selected.get(index).map_or("", String::as_str);
-        let waits = |waiting: &Waiting| format!(" (waits for {}, {})", waiting.what, left(waiting, now));
-        format!("{id}  {}{}", running.step(), running.waiting.as_ref().map(waits).unwrap_or_default())
+    /// The running scenarios, grouped by their step and what it waits for. The one that has run longest comes first.
+    fn groups(&self) -> Vec<Group<'_>> {
+        let mut all: Vec<(&usize, &Running)> = self.running.iter().collect();
+        all.sort_by_key(|(_, running)| running.since);
+
+        let mut groups: Vec<Group<'_>> = Vec::new();
+        for (index, running) in all {
+            match groups.iter_mut().find(|group| group.running.activity() == running.activity()) {
+                Some(group) => group.others += 1,
+                None => groups.push(Group { id: self.selected.get(*index).map_or("", String::as_str), running, others: 0 }),
+            }
+        }
+        groups
     }
 
     /// The line of a finished scenario; one that ended for the reason of an earlier guarantee names that.
@@ -162,7 +199,7 @@ impl Screen for Progress {
             }
             Event::Remark(remark) if !self.style.live => lines.push(harmless(&remark)),
             Event::Interrupted { doing } => {
-                let running = self.running.iter().map(|(index, running)| self.doing(*index, running, now));
+                let running = self.groups().into_iter().map(|group| group.line(now));
                 let doing: Vec<String> = running.chain(doing).map(|doing| format!("  {}", harmless(&doing))).collect();
                 let shown = if doing.is_empty() { "interrupted" } else { "interrupted; taking everything down. It was doing:" };
                 lines.push(self.style.paint(Paint::Odd, shown));
@@ -175,7 +212,8 @@ impl Screen for Progress {
 
     fn frame(&self, now: Instant) -> Vec<String> {
         let width = self.style.width.unwrap_or(80);
-        let names = self.selected.iter().map(String::len).fold(8, usize::max);
+        let groups = self.groups();
+        let names = self.selected.iter().map(String::len).chain(groups.iter().map(|group| group.name().len())).fold(8, usize::max);
         let row = |id: &str, text: &str, time: &str| {
             let room = width.saturating_sub(2 + names + 2 + 2 + time.chars().count());
             format!("  {id:names$}  {}  {}", Style::fit(text, room), self.style.paint(Paint::Quiet, time))
@@ -186,20 +224,15 @@ impl Screen for Progress {
         }
         let counts = (!self.selected.is_empty()).then(|| self.style.paint(Paint::Strong, Style::cut(&counts, width)));
         let mut lines = Vec::from_iter(counts);
-        // Longest running first: that is what a waiting person wonders about.
-        let mut running: Vec<(&usize, &Running)> = self.running.iter().collect();
-        running.sort_by_key(|(_, running)| running.since);
-        for (index, running) in running.iter().take(SHOWN) {
-            let id = self.selected.get(**index).map_or("", String::as_str);
+        for group in groups.iter().take(SHOWN) {
+            let running = group.running;
             let (text, time) = match &running.waiting {
                 Some(waiting) => (format!("{} · waits for {}", running.step(), waiting.what), left(waiting, now)),
                 None => (running.step().to_owned(), seconds(now.saturating_duration_since(running.since))),
             };
-            lines.push(row(id, &text, &time));
+            lines.push(row(&group.name(), &text, &time));
         }
-        if running.len() > SHOWN {
-            lines.push(self.style.paint(Paint::Quiet, format!("  and {} more", running.len() - SHOWN)));
-        }
+        lines.extend(not_shown(&groups).map(|line| self.style.paint(Paint::Quiet, format!("  {line}"))));
         lines.extend(self.pulls.lines(now).map(|(text, speed)| row("image", &text, &speed)));
         lines
     }
@@ -209,10 +242,9 @@ impl Screen for Progress {
     }
 
     fn reminder(&self, now: Instant) -> Vec<String> {
-        let mut running: Vec<_> = self.running.iter().collect();
-        running.sort_by_key(|(_, running)| running.since);
-        let mut lines: Vec<String> = running.iter().take(SHOWN).map(|(index, running)| self.doing(**index, running, now)).collect();
-        lines.extend((running.len() > SHOWN).then(|| format!("and {} more", running.len() - SHOWN)));
+        let groups = self.groups();
+        let mut lines: Vec<String> = groups.iter().take(SHOWN).map(|group| group.line(now)).collect();
+        lines.extend(not_shown(&groups));
         lines.extend(self.pulls.lines(now).map(|(text, _)| text));
         if lines.is_empty() {
             lines.push("reading the manifests and preparing the target".into());
@@ -333,6 +365,22 @@ mod tests {
         progress.take(Event::StepStarted { index: 0, text: "When \"failover\" happens to it".into() }, now);
         progress.take(waits(0, "a replica to take over", now + Duration::from_secs(9)), now);
         assert_eq!(progress.reminder(now), ["still running after 0 s: failover  under way (waits for a replica to take over, 9 s left)"]);
+    }
+
+    #[test]
+    fn scenarios_that_wait_for_the_same_thing_have_one_line() {
+        let now = Instant::now();
+        let mut progress = Progress::new(Style::PLAIN, now);
+        progress.take(started(), now);
+        for index in 0..2 {
+            progress.take(Event::StepStarted { index, text: "Given Redis runs".into() }, now);
+            progress.take(waits(index, "PONG", now), now);
+        }
+        assert_eq!(progress.reminder(now), ["still running after 0 s: MCP-P5 and 1 more  Given Redis runs (waits for PONG, 0 s left)"]);
+        assert_eq!(progress.frame(now).len(), 2);
+
+        progress.take(waits(1, "a pod", now), now);
+        assert_eq!(progress.reminder(now).len(), 2);
     }
 
     #[test]

@@ -81,6 +81,7 @@ impl Draft {
     /// The finding, which names each fact that is not certain.
     pub(super) fn finish(self) -> Finding {
         let mut finding = Finding { severity: severity(self.impact, &self.sources), is_hint: self.impact == Impact::Hint, ..self.finding };
+        finding.is_failure = self.impact == Impact::Failure;
         let mut assumptions = Vec::new();
         for source in self.sources {
             match source {

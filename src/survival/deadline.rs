@@ -171,6 +171,12 @@ impl Progress {
             }
     }
 
+    /// Whether all servers run, and the master takes no writes while it refuses the login of each replica.
+    fn stays_read_only(&self, view: &View) -> bool {
+        let are_all_refused = !self.refused.is_empty() && view.replicas().all(|(replica, _)| self.refused.contains(&replica.pod));
+        are_all_refused && view.masters().any(|(_, master)| master.refuses.is_some()) && view.members.iter().all(Member::answers)
+    }
+
     /// What is awaited and until when; `None` if no problem can go away any more.
     pub(super) fn awaited(&self, view: &View, problems: &[Problem], timeouts: &Timeouts) -> Option<(String, u64)> {
         let deadline = |problem: &Problem| {
@@ -193,6 +199,10 @@ impl Progress {
             (_, until) => until,
         };
         if self.limit_ms.is_some() && problems.iter().any(|problem| problem.kind < ProblemKind::Unschedulable && deadline(problem) == 0) {
+            return None;
+        }
+        // Pods whose probes need a write would use up the whole limit.
+        if self.limit_ms.is_some() && self.stays_read_only(view) && view.at_ms > self.advanced_ms + timeouts.probes.min(timeouts.slack) {
             return None;
         }
         let (problem, until) = problems.iter().map(|problem| (problem, limit(problem))).find(|(_, until)| view.at_ms < *until)?;
@@ -250,6 +260,18 @@ mod tests {
         let mut progress = limited(600);
         assert!(waits(&mut progress, 0, vec![pending()]) && waits(&mut progress, 500_000, vec![pending()]));
         assert!(!waits(&mut progress, 500_000, vec![pending(), member("b", State::Broken(String::new()), 0)]));
+    }
+
+    #[rstest::rstest]
+    fn a_limit_is_not_awaited_for_a_master_that_needs_its_refused_replica(#[values(false, true)] needs_replica: bool) {
+        let master = member("a", State::Redis(Redis { refuses: needs_replica.then(|| "NOREPLICAS".into()), ..Redis::default() }), 0);
+        let replica = member("b", State::Redis(Redis { follows: Some("a".into()), ..Redis::default() }), 0);
+        let members = vec![master, Member { ready: false, ..replica }];
+        let mut progress = Progress::default().within(Some(Duration::from_secs(600)));
+        assert!(waits(&mut progress, 0, members.clone()));
+
+        progress.refused.insert("b".into());
+        assert_eq!(waits(&mut progress, 5000, members), !needs_replica);
     }
 
     #[rstest::rstest]

@@ -50,6 +50,9 @@ pub struct Finding {
     /// It is true of most Redis, or does not matter for this one. Reports count it and do not show it.
     #[serde(default, rename = "hint", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_hint: bool,
+    /// The manifests do not work if its assumptions hold. Without assumptions it is an error.
+    #[serde(skip)]
+    pub(crate) is_failure: bool,
     /// In `gate`, it blocks guarantees. In JSON, such an entry also holds the gap of a scenario.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) gap: Option<Gap>,

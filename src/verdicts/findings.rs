@@ -77,6 +77,7 @@ impl Finding {
             accepted: None,
             gap: None,
             is_hint: false,
+            is_failure: false,
             assumed: Vec::new(),
         }
     }

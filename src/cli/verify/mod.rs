@@ -1,5 +1,6 @@
 //! `verify`: holds promises against manifests and reports what became of each.
 
+mod forecast;
 mod run;
 
 use super::{
@@ -313,6 +314,8 @@ impl Verify {
                 let coverage = Coverage::of(&subject.system, documents.remove(&subject.system.name).unwrap_or_default());
                 mistakes.extend(dry_run(subject, &own, &coverage).await.map_err(anyhow::Error::from)?);
                 subject.remarks().iter().for_each(|remark| print_error(&format!("note: {remark}")));
+                forecast::print_predictions(subject).await;
+                forecast::print_obstacles(subject, self.what.place.is_local()).await;
             }
             for report in &self.reports {
                 print_error(&format!("note: a dry run has no verdict, so {} is not written", report.path.display()));

@@ -1,6 +1,6 @@
 //! The stages of `verify`, from its checked arguments to its exit code.
 
-use super::Verify;
+use super::{Verify, forecast::print_predictions};
 use crate::{
     cli::{
         Arguments, Problem,
@@ -109,9 +109,18 @@ impl Settings<'_> {
             |runtime, events| self.show_progress(runtime, events),
             self.flags.keep,
             Keeping::at_most(if self.flags.keep { keep::MOST } else { 0 }),
-            // A new cluster gets only the nodes that the cases need, so they are also selected before it starts.
-            |session| Some(self.select_cases(session).cases),
+            |session| self.before_start(session),
         )
+    }
+
+    /// Prints what the files already show. Gives the cases if the target is a cluster, which gets only the nodes that they need.
+    fn before_start(&self, session: &Session) -> Option<Vec<Case>> {
+        if self.flags.request.is_none() {
+            for subject in &session.subjects.all {
+                session.wait_for(print_predictions(subject));
+            }
+        }
+        if self.what.place.is_local() { None } else { Some(self.select_cases(session).cases) }
     }
 
     fn show_progress(&self, runtime: &Runtime, events: UnboundedReceiver<report::Event>) -> anyhow::Result<JoinHandle<()>> {

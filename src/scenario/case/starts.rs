@@ -11,7 +11,7 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// A crash that the files do not explain may be a race. It is certain once so many starts ended with it, and none succeeded.
 const SAME_CRASHES: usize = 3;
@@ -74,6 +74,7 @@ struct Repairs {
 pub(crate) struct Starts {
     tries: watch::Sender<BTreeMap<StartKey, Tries>>,
     repairs: Mutex<Repairs>,
+    repair_proposed: Notify,
     /// Errors that no scenario may report, because it failed by another fault. Each has the cause with which a scenario would report it.
     errors: Mutex<Vec<(Finding, Option<Cause>)>>,
 }
@@ -133,6 +134,7 @@ impl Starts {
         let before = with_repairs(Arc::clone(manifests), &repairs.all);
         if let Some(after) = rules::repaired(&before, &finding) {
             repairs.all.push(Repair { finding, shifts: Shift::between(&before, &after) });
+            self.repair_proposed.notify_waiters();
         }
     }
 
@@ -140,6 +142,14 @@ impl Starts {
     pub(crate) fn has_new_repairs(&self) -> bool {
         let repairs = lock(&self.repairs);
         repairs.all.len() > repairs.adopted
+    }
+
+    /// Returns once that is so, which may be never.
+    pub(crate) async fn new_repair(&self) {
+        let proposed = self.repair_proposed.notified();
+        if !self.has_new_repairs() {
+            proposed.await;
+        }
     }
 
     /// Call it between two rounds.
@@ -262,7 +272,10 @@ spec:
         starts.propose_repair(&set, &fault);
         assert!(!starts.has_new_repairs(), "gate and fix test the manifests as they are");
         starts.allow_repairs();
+        let mut other_start = Box::pin(starts.new_repair());
+        assert!(other_start.as_mut().now_or_never().is_none());
         starts.propose_repair(&set, &fault);
+        assert!(other_start.now_or_never().is_some());
         assert!(starts.has_new_repairs() && Arc::ptr_eq(&starts.repaired(Arc::clone(&set)), &set));
 
         starts.adopt_repairs();

@@ -5,7 +5,7 @@ use super::{
     attempt::{Attempt, Retry},
     blocking,
     end::End,
-    files, left_alone,
+    files, give_back_unused, left_alone,
     load::Meter,
     tick,
 };
@@ -49,6 +49,10 @@ impl Runner {
     pub(super) async fn case(&self, attempt: &Attempt, case: &Case, round: &Round<'_>) -> Result<ScenarioResult, Attempt> {
         let places = &round.places;
         let index = attempt.index;
+        if awaits_repair(case) {
+            return Err(self.postpone(attempt, case, places).await);
+        }
+
         let began = Instant::now();
         let load = Meter::start();
         self.emit(Event::ScenarioStarted { index });
@@ -160,6 +164,13 @@ impl Runner {
         }
     }
 
+    /// Leaves an attempt that has not begun to the next round.
+    async fn postpone(&self, attempt: &Attempt, case: &Case, places: &Places) -> Attempt {
+        give_back_unused(places, case).await;
+        self.emit(Event::StepStarted { index: attempt.index, text: Retry::OnRepairedCopy.status().to_owned() });
+        attempt.clone()
+    }
+
     fn run_again(&self, attempt: &Attempt, retry: Retry, result: &ScenarioResult) -> Attempt {
         self.emit(Event::StepStarted { index: attempt.index, text: retry.status().to_owned() });
         attempt.next(retry, result)
@@ -180,6 +191,11 @@ impl Runner {
         self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         result
     }
+}
+
+/// Whether the case would deploy a fault that another start has confirmed, and that the copy of the next round does not have.
+fn awaits_repair(case: &Case) -> bool {
+    case.subject.starts.has_new_repairs() && case.mutant.is_none() && !case.reads_only_files()
 }
 
 fn without_evidence(step: &str, error: EvidenceError) -> Outcome {

@@ -11,6 +11,7 @@ mod dry_run;
 mod end;
 mod experiment;
 mod files;
+pub(crate) mod forecast;
 mod keeping;
 mod load;
 mod mistakes;
@@ -235,10 +236,14 @@ impl Runner {
 
 /// The outcome of a case that was not begun, and whose place others may be using.
 async fn left_alone(places: &Places, case: &Case, outcome: Outcome) -> Outcome {
+    give_back_unused(places, case).await;
+    outcome
+}
+
+async fn give_back_unused(places: &Places, case: &Case) {
     if let Err(error) = places.give_back(case, None).await {
         tracing::warn!(%error, scenario = case.slug(), "a place stays up");
     }
-    outcome
 }
 
 fn emit(events: &UnboundedSender<Event>, event: Event) {

@@ -372,7 +372,7 @@ impl Run {
                 }
                 problems.push(Problem::of(ProblemKind::NoMaster, &Default::default(), format!("the roles keep changing: {view}")));
             }
-            self.find_refused_logins(progress, view, &problems).await;
+            self.find_refused_logins(progress, view).await;
             if let Some((what, until)) = progress.awaited(view, &problems, &self.timeouts) {
                 polls_past_deadline = 0;
                 return Ok(self.awaiting(what, until));

@@ -8,7 +8,7 @@ use crate::{
         deadline::Progress,
         events::{Needs, Replacement},
         traffic::Answer,
-        view::{Member, Problem, ProblemKind, Topology, View},
+        view::{Member, ProblemKind, Topology, View},
     },
     targets::Skip,
 };
@@ -76,11 +76,12 @@ impl Run {
     }
 
     /// Notes the replicas whose log ends with a refused login, once nothing else has happened for a while.
-    pub(super) async fn find_refused_logins(&self, progress: &mut Progress, view: &View, problems: &[Problem]) {
+    pub(super) async fn find_refused_logins(&self, progress: &mut Progress, view: &View) {
         if view.at_ms < progress.advanced_ms.max(progress.changed_ms).max(progress.logs_read_ms) + LOGIN_MS {
             return;
         }
         progress.logs_read_ms = view.at_ms;
+        let problems = view.problems(&self.expected);
         let is_unsynced =
             |member: &Member| problems.iter().any(|problem| problem.kind == ProblemKind::ReplicaNotSynced && problem.pod == member.pod);
         for (member, _) in view.replicas().filter(|(member, _)| is_unsynced(member)) {

@@ -90,3 +90,11 @@ fn a_dry_run_takes_the_reports_of_a_run_and_writes_none() {
     repository.run("verify shop --dry-run --report json=a.json").is(0, &["a.json is not written"]);
     repository.shell("test ! -e a.json").passes();
 }
+
+#[rstest]
+#[case::a_fault("image: 'redis:7', command: --apendonly yes", "predicted: compose.yaml:2")]
+#[case::no_stand_in("image: bitnami/redis", "cannot be tested: compose.yaml:2")]
+fn what_keeps_a_run_from_its_verdict_is_named(#[case] fields: &str, #[case] words: &str) {
+    let repository = super::Repository::of(&[("compose.yaml", &format!("services:\n  redis: {{{fields}}}\n"))]);
+    repository.run("verify compose.yaml --dry-run").is(0, &[words]);
+}

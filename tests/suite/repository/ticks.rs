@@ -56,6 +56,8 @@ fn a_failed_start_is_an_error_and_the_run_goes_on_with_a_repaired_copy() {
     let repository =
         system(&SINGLE.replace("--appendfsync", "--appendfsyn"), "Given Redis runs\nThen Redis answers \"PING\" with \"PONG\"");
     repository.commit();
-    repository.run("verify own").is(1, &["error[misspelt-setting]", "OWN-1  It holds", "on a repaired copy"]);
+    let answer = repository.run("verify own");
+    answer.is(1, &["error[misspelt-setting]", "OWN-1  It holds", "on a repaired copy"]);
+    assert!(answer.output[answer.stdout.len()..].starts_with("predicted: redis.yaml:"), "{}", answer.output);
     repository.shell("git diff --quiet").passes();
 }

@@ -230,7 +230,16 @@ async fn unless_known_fault_returns<T>(world: &mut World, block: &Block, running
     let has_known_fault = !stage.case.subject.starts.repaired_faults().is_empty() || !stage.left_out_exporters().is_empty();
     // Other procedures may let Redis crash for a while.
     let applies_files = block.text.split_whitespace().any(|word| word == "apply");
-    let Some(redis) = stage.redis().ok().filter(|_| has_known_fault && applies_files) else { return running.await };
+    if !applies_files || stage.case.mutant.is_some() {
+        return running.await;
+    }
+    let Some(redis) = stage.redis().ok().filter(|_| has_known_fault) else {
+        let subject = std::sync::Arc::clone(&stage.case.subject);
+        return tokio::select! {
+            ended = running => ended,
+            () = subject.starts.new_repair() => Err(stage.leave_to_repaired_copy()),
+        };
+    };
     let ended = stage.while_these_start(&[redis.workload], running).await;
     ended.map_err(|failure| {
         let faults = failure.cause().map(|crash| stage.case.subject.starts.repaired_faults_behind(crash));

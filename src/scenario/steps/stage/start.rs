@@ -27,7 +27,7 @@ const BACK_OFFS: Duration = Duration::from_secs(35);
 const STAYS_UP: Duration = Duration::from_secs(3);
 
 impl World {
-    /// Runs the scenario's first start, unless another scenario shows before it ends that it must fail.
+    /// Runs the scenario's first start, unless another scenario shows before it ends that it must fail, or finds a repair.
     pub(in crate::scenario::steps) async fn first_start_by(&mut self, start: impl AsyncFnOnce(&mut Self) -> Step) -> Step {
         let (subject, key) = (Arc::clone(&self.stage.case.subject), self.stage.start_key());
         let known = async {
@@ -36,9 +36,11 @@ impl World {
                 None => std::future::pending().await,
             }
         };
+        let may_be_repaired = self.stage.case.mutant.is_none();
         let started = tokio::select! {
             biased;
             failed = known => Err(failed),
+            () = subject.starts.new_repair(), if may_be_repaired => return Err(self.stage.leave_to_repaired_copy()),
             own = start(self) => Ok(own),
         };
         let failure = match started {
@@ -78,6 +80,12 @@ impl World {
 }
 
 impl Stage {
+    /// Ends an attempt whose manifests have a fault that another scenario has confirmed. It runs again in the next round.
+    pub(in crate::scenario::steps) fn leave_to_repaired_copy(&mut self) -> Failure {
+        self.has_failed_to_start = true;
+        Failure::skipped("the manifests did not start for another scenario")
+    }
+
     /// `None` if more than the manifests decides how this start ends, such as a step before it.
     fn start_key(&self) -> Option<StartKey> {
         let (set, applied) = (self.set.as_ref()?, self.applied.as_ref()?);
@@ -103,7 +111,6 @@ impl Stage {
         if is_unchanged {
             self.record_crashing_sidecars().await?;
         }
-        let Some(key) = key else { return Ok(()) };
         // Those who take this failure over must know which exporter to leave out next time.
         self.find_crashing_exporters().await?;
         let failed = FailedStart {
@@ -115,7 +122,8 @@ impl Stage {
             is_written: failure.findings().iter().any(is_predicted)
                 || failure.cause().is_some_and(|cause| rules::crash::refuses_a_line_of(&written, cause)),
         };
-        subject.starts.record_failure(key, failed);
+        // No start has the default key. Such a record only links the crash to its findings.
+        subject.starts.record_failure(key.unwrap_or_default(), failed);
         Ok(())
     }
 
