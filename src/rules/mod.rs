@@ -11,6 +11,7 @@ pub(crate) mod crash;
 mod data_files;
 mod draft;
 mod explanation;
+mod exporter;
 mod facts;
 pub(crate) mod logs;
 mod manual;

@@ -109,6 +109,13 @@ fn problem(kind: Kind) -> SymptomKind {
     SymptomKind::NotRecovered(Problem { kind, workload: String::new(), pod: "b".into(), container: "redis".into(), text: "seen".into() })
 }
 
+#[test]
+fn a_cluster_is_not_sent_to_the_sentinels() {
+    let node = json!({"redis": {"cluster": [{"flags": "myself,master", "slots": [[0, 16383]]}]}});
+    let found = findings(PASSWORD, &json!({"REDIS/state": node}), &[problem(Kind::SeveralMasters)]);
+    assert!(found[0].text.contains("slots") && found[0].fix.is_none(), "{found:?}");
+}
+
 fn saved_at(second: u8) -> Value {
     json!(["Saving the final RDB", format!("1:M 01 Jan 2026 10:00:0{second}.000 * DB saved on disk")])
 }

@@ -103,7 +103,7 @@ pub(super) fn read(set: &Index<'_>, configured: &Configured<'_>, client: &Client
             setting.has_product_name() || setting.has_word(&["rediscli", "cache", "queue", "broker"]) || setting.words.len() == 1;
         is_named && is_of_redis || has_same_secret(setting) || has_same_value(setting) && setting.known() != Some(STAND_IN_PASSWORD)
     };
-    match settings.iter().find(may_be_it) {
+    match settings.iter().find(may_be_it).or_else(|| password_of_data_source(configured.setting, settings)) {
         Some(other) if !is_open => {
             unknown(&format!("it may come from {}", if other.name.is_empty() { "an argument" } else { &other.name }))
         }
@@ -112,6 +112,13 @@ pub(super) fn read(set: &Index<'_>, configured: &Configured<'_>, client: &Client
         None if !is_open && settings.iter().any(has_same_value) => unknown("no file holds it, or that of Redis"),
         _ => (Login::Anonymous, None),
     }
+}
+
+/// Grafana has it in a section below the address. The next address begins another data source.
+fn password_of_data_source<'s>(address: &Setting, settings: &'s [Setting]) -> Option<&'s Setting> {
+    let name = format!("{}.secureJsonData.password", address.name.strip_suffix(".url")?);
+    let below = settings.iter().filter(|other| other.place.file == address.place.file && other.place.line > address.place.line);
+    below.take_while(|other| other.name != address.name).find(|other| other.name == name)
 }
 
 /// How it is known that a client has no password. A URL has a place for one, and a bare host has none.

@@ -234,6 +234,13 @@ impl<'s> Workload<'s> {
     }
 }
 
+/// Objects without a namespace may be applied to that of the others.
+fn may_have_service(set: &Index<'_>, client: &Object, name: &str) -> bool {
+    let is_open = |object: &Object| object.namespace() == "default" && !object.places.contains_key("/metadata/namespace");
+    let mut named = set.all.of_kind("Service").filter(|service| service.name() == name);
+    named.any(|service| service.namespace() == client.namespace() || is_open(service) || is_open(client))
+}
+
 impl Sentinel {
     /// Its first monitor, if each one names a host of these files that nothing has. A script or another image may fill in any host.
     pub(crate) fn stray_monitor(&self, set: &Index<'_>) -> Option<&Monitor> {
@@ -243,7 +250,7 @@ impl Sentinel {
             let is_name = host.starts_with(char::is_alphabetic)
                 && host.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-_".contains(letter));
             let is_near = labels.len() == 1 && host != "localhost" || labels.contains(&"svc") && labels.contains(&namespace);
-            is_name && is_near && labels.iter().take(2).all(|name| set.named("Service", namespace, name).is_none())
+            is_name && is_near && labels.iter().take(2).all(|name| !may_have_service(set, workload.object, name))
         };
         let has_aliases = workload.object.at(&format!("{}/hostAliases", workload.pod_spec())).is_some();
         let is_plain = self.server.id.image.is_official() && !self.server.config.has_unknown_lines() && !has_aliases;

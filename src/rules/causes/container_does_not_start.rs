@@ -16,6 +16,7 @@ pub(super) const RULE: Rule = Rule {
     category: Category::Start,
     explanation: "Redis, Sentinel, an init container or a sidecar crash-loops, or the kubelet cannot run it. The finding quotes the \
         error.",
+    check: crate::rules::exporter::bare_password_file,
     fix: "",
     confirm,
     repair: Some(default_master),

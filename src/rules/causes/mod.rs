@@ -20,6 +20,7 @@ mod cluster_stale_addresses;
 mod comment_after_setting;
 mod compose_no_restart_policy;
 mod config_file_not_read;
+mod config_includes_itself;
 pub(super) mod container_does_not_start;
 mod data_directory_not_writable;
 mod data_file_removed;
@@ -41,6 +42,7 @@ mod image_not_available;
 mod image_withdrawn;
 mod independent_masters;
 mod killed_after_grace_period;
+mod line_break_ends_command;
 mod memory_request_below_maxmemory;
 pub(super) mod memory_unbounded;
 mod misspelt_setting;
@@ -88,6 +90,7 @@ mod sentinel_never_starts;
 mod sentinel_quorum_unreachable;
 mod sentinel_setting_refused;
 mod sentinels_share_id;
+mod server_daemonizes;
 mod service_selects_replicas;
 mod service_variable_as_port;
 mod setting_without_effect;
@@ -159,6 +162,8 @@ pub(super) const RULES: &[Rule] = &[
     persistence_off::RULE,
     capability_dropped::RULE,
     data_directory_not_writable::RULE,
+    config_includes_itself::RULE,
+    server_daemonizes::RULE,
     out_of_memory::RULE,
     probe_kills_redis::RULE,
     sigterm_not_delivered::RULE,
@@ -213,6 +218,7 @@ pub(super) const RULES: &[Rule] = &[
     redis_unreachable::RULE,
     setting_without_effect::RULE,
     variable_without_effect::RULE,
+    line_break_ends_command::RULE,
     memory_unbounded::RULE,
     too_few_sentinels::RULE,
     replicas_on_one_node::RULE,
@@ -247,5 +253,5 @@ pub(super) fn of_tags(facts: &Facts<'_>, old: Option<&Redis>) -> impl Iterator<I
 
 /// Whether this rule finds settings that are written and that Redis does not get.
 pub(super) fn is_about_ignored_setting(id: &str) -> bool {
-    [config_file_not_read::RULE.id, variable_without_effect::RULE.id].contains(&id)
+    [config_file_not_read::RULE.id, line_break_ends_command::RULE.id, variable_without_effect::RULE.id].contains(&id)
 }

@@ -3,7 +3,11 @@
 use crate::{
     manifest::roles::Command,
     rules::{Facts, Rule, context::Context, explanation::Explanation, start_script},
-    survival::{Event, result::SymptomKind, view::ProblemKind},
+    survival::{
+        Event,
+        result::SymptomKind,
+        view::{ProblemKind, Topology},
+    },
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -25,6 +29,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.problem_of(&[ProblemKind::SeveralMasters])?;
     let view = context.view();
     let pods: Vec<&str> = view.masters().map(|(member, _)| member.pod.as_str()).collect();
+    if view.topology() == Topology::Cluster {
+        // Several masters are normal here, and no script chooses the roles.
+        let why = format!("the masters {} claim some slots more than once, so the data is split", pods.join(", "));
+        return Some(context.explain(why).at(context.setting("cluster-enabled")).roles(view).fix(""));
+    }
     let (extra, _) = view.masters().min_by_key(|(member, _)| view.monitors().filter(|(_, monitor)| monitor.names(member)).count())?;
     let count = if pods.len() == 2 { "two".to_owned() } else { pods.len().to_string() };
     let when = if matches!(context.symptom.kind, SymptomKind::Unhealthy(_)) { "run from the start" } else { "remain after the event" };

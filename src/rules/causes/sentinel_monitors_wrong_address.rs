@@ -86,7 +86,12 @@ fn on_loopback(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
 /// Sentinels that watch no Redis of the set.
 pub(in crate::rules) fn stray(set: &Index<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let monitor = sentinel.stray_monitor(set)?;
-    let why = format!("the Sentinels watch no Redis: they monitor {}, and nothing has that name", monitor.host);
+    let elsewhere = set.all.of_kind("Service").find(|service| monitor.host.split('.').take(2).any(|name| name == service.name()));
+    let reason = match elsewhere {
+        Some(service) => format!("Service {} is in namespace {}", service.name(), service.namespace()),
+        None => "nothing has that name".to_owned(),
+    };
+    let why = format!("the Sentinels watch no Redis: they monitor {}, and {reason}", monitor.host);
     let explanation = Explanation::new(&sentinel.server, why).at(monitor.place.clone()).fix("Monitor the stable DNS name of the master.");
     Some(explanation.rests_on(Source::inferred("no other files deploy it")))
 }

@@ -16,6 +16,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Run at least three Sentinels on different nodes, with a majority of them as the quorum.",
     predict,
     confirm,
+    check,
     example: Some(["sentinel.conf: sentinel monitor m 10.0.0.1 6379 4", "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2"]),
     repair: Some(repair),
     ..Rule::UNKNOWN
@@ -78,6 +79,24 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
         Some(explanation.fix(fix))
     })
     .collect()
+}
+
+/// The quorum needs every Sentinel, and one is lost with the master's pod. Fewer than three have a rule of their own.
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let sentinels = facts.sentinels();
+    let beside = sentinels.iter().find(|sentinel| sentinel.server.id.workload == facts.redis.server.id.workload)?;
+    let monitor = beside.monitors.first()?;
+
+    // The Sentinels in the pods of another workload may watch the same master.
+    let voters = facts.roles.sentinels.iter().filter(|other| other.server.id.workload.namespace == beside.server.id.workload.namespace);
+    let all = voters.map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>()?;
+    if all < 3 || monitor.quorum.map(u64::from) != Some(all) {
+        return None;
+    }
+
+    let why =
+        format!("no failover would begin while the master's pod is gone: the quorum is {all} of {all} Sentinels, and one is in that pod");
+    Some(Explanation::new(&beside.server, why).at(monitor.place.clone()).fix(format!("Set the quorum to {}.", all / 2 + 1)))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

@@ -46,7 +46,7 @@ fn mixed<'a>(facts: &Facts<'a>) -> impl Iterator<Item = &'a ServicePort> + use<'
 }
 
 /// Whether a command can tell the first pod from the others.
-fn reads_pod_name(command: &Command) -> bool {
+pub(super) fn reads_pod_name(command: &Command) -> bool {
     let is_of_pod = |name: &String| ["HOSTNAME", "ORDINAL", "POD_NAME", "POD_INDEX"].iter().any(|end| name.to_uppercase().ends_with(end));
     command.program() == "hostname" || command.has_argument("/etc/hostname") || command.variables.iter().any(is_of_pod)
 }

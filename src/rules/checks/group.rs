@@ -1,7 +1,7 @@
 //! Which other servers belong with a Redis. One that has nothing to do with it changes no answer.
 
 use crate::{
-    manifest::roles::{Redis, Sentinel},
+    manifest::roles::{Redis, Sentinel, Server},
     rules::Facts,
 };
 use std::cell::LazyCell;
@@ -64,6 +64,11 @@ impl<'a> Facts<'a> {
             theirs == own || if watched.is_empty() { *takes_strays } else { is_alone && covers(watched, self.redis) }
         };
         near.iter().filter(|(sentinel, watched)| is_its(sentinel, watched)).map(|(sentinel, _)| *sentinel).collect()
+    }
+
+    /// Its own server, and those of its Sentinels.
+    pub(in crate::rules) fn own_servers(&self) -> impl Iterator<Item = &'a Server> + use<'a> {
+        [&self.redis.server].into_iter().chain(self.sentinels().into_iter().map(|sentinel| &sentinel.server))
     }
 
     /// Whether Sentinels watch it, or are evidently meant to, and may have a replica to promote.

@@ -1,5 +1,6 @@
 //! Predicts findings from the manifests alone, and has the questions that such rules ask of them.
 
+mod cluster;
 mod group;
 mod outlook;
 #[cfg(test)]

@@ -83,3 +83,12 @@ fn an_untrusted_change_cannot_start_more() {
     repository.commit();
     repository.run("gate --base HEAD~").is(4, &["the change to `start`"]);
 }
+
+#[rstest::rstest]
+#[case("daemonize yes", "error[server-daemonizes]")]
+#[case("include /etc/kv.conf", "error[config-includes-itself]")]
+fn an_exit_without_a_message_is_traced_to_its_line(#[case] line: &str, #[case] label: &str) {
+    let compose = "services:\n  kv: {image: 'redis:7', restart: always, command: /etc/kv.conf, volumes: ['./kv.conf:/etc/kv.conf']}\n";
+    let repository = Repository::of(&[("compose.yaml", compose), ("kv.conf", &format!("save 60 1\n{line}\n"))]);
+    repository.run("verify . --event container-killed").is(1, &[label, "kv.conf:2"]);
+}

@@ -90,9 +90,17 @@ impl Script {
 
     /// The lines with these whole words in what a command is given at the start, or in a mounted file that is no script.
     pub(crate) fn lines_with(&self, phrase: &str) -> Vec<String> {
-        let of_files = self.files.iter().flat_map(|file| file.content.lines()).filter(|line| !line.trim_start().starts_with('#'));
-        let lines = self.at_start().flat_map(Command::lines).chain(of_files.map(str::to_owned));
+        let lines = self.at_start().flat_map(Command::lines).chain(self.lines_of_files().map(str::to_owned));
         lines.filter(|line| has_words(line, phrase)).collect()
+    }
+
+    /// Whether such a file has them.
+    pub(crate) fn has_file_with(&self, phrase: &str) -> bool {
+        self.lines_of_files().any(|line| has_words(line, phrase))
+    }
+
+    fn lines_of_files(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().flat_map(|file| file.content.lines()).filter(|line| !line.trim_start().starts_with('#'))
     }
 
     /// What gets SIGTERM in the place of Redis.

@@ -45,6 +45,7 @@ pub struct Config {
     lines: usize,
     /// The length and the start of the longest file. A script may write a short one that includes it.
     main_file: Option<(usize, Place)>,
+    include_cycle: Option<(String, Place)>,
 }
 
 /// Gives the parts of a file by its path, each with the place of the line above its first.
@@ -183,8 +184,16 @@ impl Config {
         if guard.check().is_ok()
             && let Err(refused) = self.read_file(path, from, guard, open)
         {
+            if refused == Refused::Cycle {
+                self.include_cycle = Some((shown(path), from.clone()));
+            }
             self.anything.push((usize::MAX, Unknown { why: format!("its config file {} {refused}", shown(path)), place: from.clone() }));
         }
+    }
+
+    /// A file that includes itself, and the line that closes the circle.
+    pub(crate) fn include_cycle(&self) -> Option<&(String, Place)> {
+        self.include_cycle.as_ref()
     }
 
     fn read_file(&mut self, path: &str, from: &Place, guard: &Guard, open: Open<'_>) -> Result<(), Refused> {

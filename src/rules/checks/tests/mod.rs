@@ -1,6 +1,7 @@
 //! Each rule of `check` fires on its example and not on its near miss.
 
 mod scripts;
+mod sets;
 
 use crate::{
     manifest::{

@@ -75,10 +75,17 @@ pub(in crate::manifest) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec
 
 /// The lines of a file of any format, as settings without a name.
 pub(super) fn lines(file: &File) -> impl Iterator<Item = Setting> {
-    file.content.lines().zip(1..).map(|(text, number)| Setting {
+    let entries = if file.content.contains("targets") { entries(&file.content) } else { Vec::new() };
+    let scraped: Vec<u64> = entries.iter().filter(|(name, ..)| is_scrape_target(name)).map(|(.., number)| *number).collect();
+    file.content.lines().zip(1..).filter(move |(_, number)| !scraped.contains(number)).map(|(text, number)| Setting {
         is_in_file: true,
         ..Setting::new("", Some(split_at_tags(text)), Place { line: file.place.line + number, ..file.place.clone() })
     })
+}
+
+/// Whether a key lists what Prometheus scrapes, in its config or in a file for discovery. It never speaks to Redis as a client.
+fn is_scrape_target(key: &str) -> bool {
+    key == "targets" || key.split('.').any(|part| part == "scrape_configs" || part == "static_configs")
 }
 
 /// A tag of XML ends a word.
@@ -141,7 +148,7 @@ fn of_files(files: &[File], container: &Container<'_>, given: &[Setting], known:
             Vec::from_iter((!file.content.trim().contains('\n')).then(|| (name.to_owned(), file.content.trim().to_owned(), 0)))
         };
         let source = Source::written_if(is_named, format!("the application reads {}", file.path));
-        settings.extend(entries.into_iter().map(|(name, value, line)| Setting {
+        settings.extend(entries.into_iter().filter(|(name, ..)| !is_scrape_target(name)).map(|(name, value, line)| Setting {
             is_in_file: true,
             source: source.clone(),
             ..Setting::new(&name, Some(expanded(&value, known)), Place { line: file.place.line + line, ..file.place.clone() })

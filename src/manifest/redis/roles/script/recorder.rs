@@ -26,6 +26,8 @@ pub(crate) struct Command {
     pub(crate) variables: Vec<String>,
     /// It calls a script or a function whose commands are listed too.
     pub(crate) is_followed: bool,
+    /// The innermost branch of an `if` or a `case` that it is in. Each branch of a script has its own number.
+    pub(crate) branch: Option<usize>,
     /// Its output goes to a file, a variable or another command.
     is_captured: bool,
 }
@@ -104,6 +106,8 @@ pub(super) struct Recorder {
     /// The first command of each open block, and the function whose body it is.
     blocks: Vec<(usize, Option<String>)>,
     functions: BTreeMap<String, Range<usize>>,
+    /// The first command of each open branch.
+    branches: Vec<usize>,
 }
 
 impl Recorder {
@@ -113,6 +117,13 @@ impl Recorder {
 
     /// Opens or closes a block if the word does so.
     pub(super) fn keyword(&mut self, word: &str) {
+        if self.is_in_pattern || matches!(word, "elif" | "else" | "fi" | "esac") {
+            self.branches.pop();
+        }
+        let is_pattern = self.is_in_pattern && word != "esac";
+        if is_pattern || matches!(word, "then" | "else" | "case") {
+            self.branches.push(self.commands.len());
+        }
         if matches!(word, "case" | "esac") {
             self.is_in_pattern = word == "case";
         }
@@ -146,6 +157,7 @@ impl Recorder {
             input: input.iter().map(|(text, _)| shown(text)).collect(),
             directory: directory.map(|(path, _)| shown(path)),
             variables: std::mem::take(&mut self.current.variables),
+            branch: self.branches.last().copied(),
             ..Command::default()
         };
         if self.is_in_pattern {

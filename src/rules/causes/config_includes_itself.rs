@@ -1,0 +1,28 @@
+//! A config file includes itself.
+
+use crate::rules::{Category, Rule, context::Context, explanation::Explanation};
+
+pub(super) const RULE: Rule = Rule {
+    id: "config-includes-itself",
+    title: "A config file includes itself",
+    category: Category::Start,
+    explanation: "Redis follows each `include` until its stack is full, and crashes without a message.",
+    fix: "Remove the `include`, or name the file that was meant.",
+    confirm,
+    ..Rule::UNKNOWN
+};
+
+/// The exit code after SIGSEGV.
+const SEGMENTATION_FAULT: i32 = 139;
+
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let crash = context.crash()?;
+    let (path, place) = context.server().config.include_cycle()?;
+    let (reason, code) = context.member()?.last_exit.as_ref()?;
+    if *code != SEGMENTATION_FAULT && reason != "OOMKilled" {
+        return None;
+    }
+
+    let explanation = context.explain(format!("the server crashes while it reads its config: {path} includes itself"));
+    Some(Explanation { evidence: vec![crash.text.clone()], ..explanation.at(place.clone()) })
+}

@@ -1,0 +1,57 @@
+//! What the files show about how a Redis Cluster is formed.
+
+use crate::{
+    manifest::{
+        Container,
+        roles::{Command, Script},
+    },
+    rules::Facts,
+};
+
+/// `redis-cli` needs three masters, so it gives replicas to no smaller cluster.
+const FEWEST_NODES_WITH_REPLICAS: u64 = 6;
+
+impl<'a> Facts<'a> {
+    /// The containers in the namespace of a cluster node that may run `redis-cli --cluster` or `CLUSTER REPLICATE`.
+    pub(in crate::rules) fn cluster_setups(&self) -> Vec<Container<'a>> {
+        if !self.redis.is_cluster() {
+            return Vec::new();
+        }
+        let near = self.set.all.workloads().filter(|workload| workload.object.namespace() == self.redis.server.id.workload.namespace);
+        let has_option = |line: &str| line.split_whitespace().any(|word| word == "--cluster" || word.eq_ignore_ascii_case("replicate"));
+        near.flat_map(|workload| workload.containers()).filter(|container| self.has_script_line(container, has_option)).collect()
+    }
+
+    /// Whether the command or a mounted file of a container has such a line.
+    pub(in crate::rules) fn has_script_line(&self, container: &Container<'_>, is_wanted: impl Fn(&str) -> bool) -> bool {
+        let words = ["command", "args"].into_iter().flat_map(|field| container.items(field)).filter_map(|(_, word)| word.as_str());
+        let files = self.set.mounted_files(container);
+        words.flat_map(str::lines).any(&is_wanted) || files.iter().flat_map(|file| file.content.lines()).any(&is_wanted)
+    }
+
+    /// Whether it is a cluster in which every node is a master.
+    pub(in crate::rules) fn is_cluster_without_replicas(&self) -> bool {
+        if !self.redis.is_cluster() {
+            return false;
+        }
+        let commands: Vec<Command> = self.cluster_setups().iter().flat_map(|setup| Script::all_commands(self.set, setup)).collect();
+        if commands.iter().any(adds_replicas) {
+            return false;
+        }
+
+        let namespace = &self.redis.server.id.workload.namespace;
+        let nodes = self.roles.redis.iter().filter(|redis| redis.is_cluster() && redis.server.id.workload.namespace == *namespace);
+        let count = nodes.map(|redis| redis.server.replicas).sum::<Option<u64>>();
+        commands.iter().any(creates_only_masters) || count.is_some_and(|count| count < FEWEST_NODES_WITH_REPLICAS)
+    }
+}
+
+/// A variable may hold further options.
+fn creates_only_masters(command: &Command) -> bool {
+    command.is_given("cluster-replicas 0") || command.is_given("cluster create") && command.variables.is_empty()
+}
+
+fn adds_replicas(command: &Command) -> bool {
+    let at_creation = command.is_given("cluster-replicas") && !command.is_given("cluster-replicas 0");
+    at_creation || ["cluster-slave", "cluster-replica", "cluster replicate"].iter().any(|words| command.is_given(words))
+}
