@@ -49,7 +49,7 @@ Examples:
   # Check one deployment
   redis-conformance check path/to/k8s")]
 pub(super) struct Check {
-    /// Manifests, as for `verify`. Compose files that are given together are merged.
+    /// Manifests, as for `verify`. Compose files that are given together are merged, and so are manifests that need each other.
     #[arg(value_name = "PATH", default_value = ".")]
     paths: Vec<PathBuf>,
 

@@ -32,7 +32,7 @@ pub(super) struct What {
 
     /// Test these manifests instead of the system's own.
     ///
-    /// Repeat it for several Compose files.
+    /// Repeat it for several Compose files or plain manifests.
     #[arg(long, value_name = "DIR", value_parser = given::<PathBuf>, help_heading = headings::MANIFESTS)]
     manifests: Vec<PathBuf>,
 
@@ -72,6 +72,9 @@ pub(super) struct What {
 
     #[arg(skip)]
     is_configured: bool,
+
+    #[arg(skip)]
+    pub(super) is_one_deployment: bool,
 
     #[arg(skip)]
     pub(super) old: Option<OldManifests>,
@@ -168,6 +171,7 @@ impl What {
             names,
             manifests,
             is_configured,
+            is_one_deployment,
             with,
             guarantees,
             values,
@@ -181,11 +185,16 @@ impl What {
             rendered,
             trust,
         } = self.clone();
-        let (charts, is_local, place) = (Charts { rendered, ..charts.charts() }, place.is_local(), place.chosen_by());
+        let mut charts = Charts { rendered, ..charts.charts() };
+        if place.context.is_none() && charts.release_namespace.is_none() {
+            charts.release_namespace.clone_from(&place.namespace);
+        }
+        let (is_local, place) = (place.is_local(), place.chosen_by());
         Selection {
             names,
             manifests,
             is_configured,
+            is_one_deployment,
             with,
             guarantees,
             values,

@@ -3,7 +3,7 @@
 use super::{ConfigError, Exemption, SystemPaths, existing};
 use crate::{
     base::root::{Root, Under as _},
-    manifest::{Place, compose::is_compose_file, is_chart_reference, normal},
+    manifest::{Place, compose::is_compose_file, is_chart_reference, normal, plain_files},
     plan::built_in::BuiltIns,
 };
 use schemars::JsonSchema;
@@ -81,7 +81,7 @@ macro_rules! with_source {
         $(#[$about])*
         struct $name {
             $($fields)*
-            /// A file, a folder, a kustomization, a Helm chart, or a list of Compose files in the order of `-f`.
+            /// A file, a folder, a kustomization, a Helm chart, or a list of Compose files or of plain manifests in the order of `-f`.
             manifests: Option<Texts>,
             /// Further manifests to apply, such as Secrets, as for `--with`.
             with: Option<Texts>,
@@ -93,7 +93,7 @@ macro_rules! with_source {
             version: Option<String>,
             /// The release name for a chart that no file declares.
             release_name: Option<String>,
-            /// The namespace for a chart that no file declares.
+            /// The namespace for a chart that no file declares, and for manifests without one.
             release_namespace: Option<String>,
             /// Of the Flux, Argo CD and helmfile releases, the only ones to test.
             release: Option<Texts>,
@@ -267,8 +267,13 @@ impl Source {
 
 /// Why these paths cannot be the manifests of one system. `with` is the key or the flag for further manifests.
 pub(crate) fn not_one_project(paths: &[PathBuf], with: &str, root: &Root) -> Option<String> {
-    let other = paths.iter().find(|path| paths.len() > 1 && !is_compose_file(path, root))?;
-    Some(format!("only Compose files can be merged, and {} is none; name one path, and the others under {with}", other.display()))
+    let [first, _, ..] = paths else { return None };
+    let (kind, other) = if is_compose_file(first, root) {
+        ("Compose files", paths.iter().find(|path| !is_compose_file(path, root))?)
+    } else {
+        ("plain manifests", paths.iter().find(|path| plain_files(path, root).is_none())?)
+    };
+    Some(format!("this list can only have {kind}, and {} is none; name one path, and the others under {with}", other.display()))
 }
 
 /// The message for a step or a command that needs a workload which may not start.

@@ -42,6 +42,7 @@ pub(crate) use render::{
     compose, inputs,
     kustomization::{home_under, neighbourhood},
     options::LoadOptions,
+    plan::plain_files,
     release::{
         Change, ChartOptions, GivenSecrets, InForce, Listed, Owned, Owner, Proven, Releases, Removal, SECOND_DOCUMENT, Searches,
         is_chart_reference, is_policy,

@@ -47,10 +47,10 @@ pub(super) struct Place {
     #[arg(long, value_name = "FILE", requires = "context", help_heading = headings::TARGET)]
     pub(super) kubeconfig: Option<PathBuf>,
 
-    /// Run inside this existing, empty namespace.
+    /// With --context: run inside this existing, empty namespace.
     ///
-    /// Scenarios then run one at a time. Default: create new namespaces.
-    #[arg(long, value_name = "NAME", requires = "context", help_heading = headings::TARGET)]
+    /// Scenarios then run one at a time. Default: create new namespaces. Without --context it is the same as --release-namespace.
+    #[arg(long, value_name = "NAME", help_heading = headings::TARGET)]
     pub(super) namespace: Option<String>,
 
     /// Image for client pods on the existing cluster.

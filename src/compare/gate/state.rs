@@ -171,7 +171,7 @@ impl State {
             rendered: rendered.clone(),
             applications: Arc::clone(&applications),
             name: candidate.and(paths.last()).unwrap_or(name).clone(),
-            needs_arguments: !with.is_empty() || candidate.is_some_and(|candidate| candidate.kind == Kind::Compose),
+            needs_arguments: !with.is_empty() || candidate.is_some_and(|candidate| candidate.kind == Kind::Compose || paths.len() > 1),
             paths,
             with,
             switches: Vec::new(),

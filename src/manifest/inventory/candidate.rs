@@ -11,7 +11,7 @@ use crate::{
             compose,
             kustomization::Kustomization,
             load::blocking,
-            plan::{Plan, is_chart},
+            plan::{Plan, is_chart, plain_files},
             release::{Release, chart_of_values},
             sources::{sources, sources_of_plan},
         },
@@ -57,7 +57,7 @@ pub(super) enum Role {
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate {
     pub(crate) kind: Kind,
-    /// Only Compose has several, in the order of `-f`.
+    /// Compose and plain manifests can have several, in the order of `-f`.
     pub(crate) paths: Vec<PathBuf>,
     /// Files outside the path with objects that its Redis needs.
     pub(crate) with: Vec<PathBuf>,
@@ -84,12 +84,21 @@ impl Candidate {
         Self::of(kind, path)
     }
 
-    /// One path, or the Compose files of one project.
+    /// One path, the Compose files of one project, or plain manifests that are applied together.
     pub(crate) fn of_paths(paths: &[PathBuf], options: &LoadOptions) -> Self {
         match paths {
             [path] => Self::named(path, options),
-            _ => Self::of_compose(paths.to_vec(), options.root()),
+            _ if paths.iter().any(|path| compose::is_compose_file(path, options.root())) => {
+                Self::of_compose(paths.to_vec(), options.root())
+            }
+            _ => Self::of_plain(paths, options.root()),
         }
+    }
+
+    fn of_plain(paths: &[PathBuf], root: &Root) -> Self {
+        // Loading reports a path that cannot be read.
+        let files = paths.iter().flat_map(|path| plain_files(path, root).unwrap_or_else(|| vec![path.clone()])).collect();
+        Self { paths: paths.to_vec(), plan: Some(Plan { files, ..Plan::default() }), ..Self::of(Kind::Manifests, Path::new("")) }
     }
 
     pub(super) fn of(kind: Kind, path: &Path) -> Self {

@@ -3,6 +3,7 @@
 mod candidate;
 mod fingerprint;
 pub(crate) mod installers;
+mod named;
 pub(crate) mod operators;
 mod plain;
 mod projects;
@@ -71,9 +72,14 @@ impl Inventory {
     }
 
     pub(crate) async fn load(paths: &[PathBuf], on_error: OnBuildError, options: &LoadOptions) -> Result<Self, ManifestError> {
-        let mut inventory = Self { paths: paths.iter().map(|path| path.under(options.root())).collect(), ..Self::default() };
-        for group in projects::merged(paths, options.root()) {
-            inventory.add(&group, Scan::of_given(&group, options)?, on_error, options).await?;
+        Self::of_groups(&named::groups(paths, options), on_error, options).await
+    }
+
+    /// The paths of each group are applied together.
+    pub(crate) async fn of_groups(groups: &[Vec<PathBuf>], on_error: OnBuildError, options: &LoadOptions) -> Result<Self, ManifestError> {
+        let mut inventory = Self { paths: groups.iter().flatten().map(|path| path.under(options.root())).collect(), ..Self::default() };
+        for group in groups.iter().filter(|group| !group.is_empty()) {
+            inventory.add(group, Scan::of_given(group, options)?, on_error, options).await?;
         }
         Ok(inventory)
     }

@@ -56,11 +56,11 @@ enum Read {
 }
 
 impl Scan {
-    /// One path of a command line, or its Compose files that are merged.
+    /// One path of a command line, or several that are one deployment.
     pub(super) fn of_given(paths: &[PathBuf], options: &LoadOptions) -> Result<Self, ManifestError> {
         match paths {
             [path] => Self::of(path, true, options),
-            _ => Ok(Self::of_one(Candidate::of_compose(paths.to_vec(), options.root()))),
+            _ => Ok(Self::of_one(Candidate::of_paths(paths, options))),
         }
     }
 

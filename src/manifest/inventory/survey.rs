@@ -1,6 +1,6 @@
 //! The candidates of one version of a repository, of which `gate` loads only those that a change can touch.
 
-use super::{Candidate, Deployment, Kind, OnBuildError, candidate::Role, load_all, projects, scan::Scan, walk::walk, without_bare_charts};
+use super::{Candidate, Deployment, Kind, OnBuildError, candidate::Role, load_all, named, scan::Scan, walk::walk, without_bare_charts};
 use crate::{
     base::root::{Root, Under as _},
     manifest::{
@@ -34,9 +34,9 @@ impl Survey {
         Ok(())
     }
 
-    /// Adds those at the paths of a command line. Compose files that are merged come under the last one.
+    /// Adds those at the paths of a command line. Paths that are one deployment come under the last one.
     pub(crate) fn add_paths(&mut self, paths: &[PathBuf], options: &LoadOptions) -> Result<(), ManifestError> {
-        for group in projects::merged(paths, options.root()) {
+        for group in named::groups(paths, options) {
             let mut scan = Scan::of_given(&group, options)?;
             scan.candidates.retain(|candidate| matches!(candidate.role, Role::Own | Role::Declared));
             if let ([sole], Some(path)) = (scan.candidates.as_mut_slice(), group.last()) {

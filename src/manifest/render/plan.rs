@@ -7,9 +7,9 @@ use crate::{
         root::{Root, Under as _},
     },
     manifest::{
-        ManifestError, ManifestSet,
+        ManifestError, ManifestSet, STANDARD_INPUT,
         object::{files, files::Tree},
-        redis::concern::may_declare,
+        redis::concern::{is_compose, may_declare},
     },
 };
 use std::{
@@ -63,6 +63,19 @@ fn plan_of_all(path: &Path, root: &Root) -> Result<Plan, ManifestError> {
         |file: &Path| !owned(file) && !charts.iter().any(|chart| file.starts_with(chart)) && !referred.contains(&files::normal(file));
     let files = tree.files.iter().filter(|file| is_plain(file)).cloned().collect();
     Ok(Plan { kustomizations, charts, files, ..Plan::default() })
+}
+
+/// The files of a path that holds only plain manifests; `None` for any other, and for one that cannot be read.
+pub(crate) fn plain_files(path: &Path, root: &Root) -> Option<Vec<PathBuf>> {
+    if path == Path::new(STANDARD_INPUT) || is_chart(path, root) {
+        return None;
+    }
+    let plan = plan(path, root).ok()?;
+    let is_rendered = !plan.kustomizations.is_empty() || !plan.charts.is_empty();
+    if is_rendered || plan.files.iter().any(|file| files::read_text(file, root).is_ok_and(|text| is_compose(&text))) {
+        return None;
+    }
+    Some(plan.files)
 }
 
 /// Whether a folder is a chart that can give objects.

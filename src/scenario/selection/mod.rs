@@ -26,10 +26,12 @@ pub(crate) use subjects::{Subjects, problem_of};
 pub(crate) struct Selection {
     /// Systems and paths.
     pub(crate) names: Vec<String>,
-    /// They replace those of the system. Only Compose has several.
+    /// They replace those of the system. Several are one deployment.
     pub(crate) manifests: Vec<PathBuf>,
     /// The names come from the config file, so the path of a system is read as that system reads it.
     pub(crate) is_configured: bool,
+    /// Several paths among the names are applied together, whether or not they need each other.
+    pub(crate) is_one_deployment: bool,
     pub(crate) with: Vec<PathBuf>,
     pub(crate) guarantees: Vec<String>,
     pub(crate) values: Vec<PathBuf>,

@@ -77,7 +77,10 @@ impl Selection {
         let mut paths = Vec::new();
         for (System { manifests: path, .. }, _) in of_paths {
             match self.system_at(&path, config) {
-                Some(system) => system.of_a_path().add_deployments(&system.manifests, &documents, config, &mut subjects).await?,
+                Some(system) => {
+                    let of_path = Self { is_one_deployment: true, ..system.of_a_path() };
+                    of_path.add_deployments(&system.manifests, &documents, config, &mut subjects).await?;
+                }
                 None => paths.push(path),
             }
         }
@@ -93,7 +96,12 @@ impl Selection {
         subjects: &mut Subjects,
     ) -> Result<(), Problem> {
         let options = &self.load_options(config);
-        let inventory = Inventory::load(paths, self.on_build_error, options).await.map_err(problem_of)?;
+        let inventory = if self.is_one_deployment {
+            Inventory::of_groups(&[paths.to_vec()], self.on_build_error, options).await
+        } else {
+            Inventory::load(paths, self.on_build_error, options).await
+        };
+        let inventory = inventory.map_err(problem_of)?;
         if let ([first, second, ..], Some(_)) = (inventory.deployments.as_slice(), &self.old) {
             return Err(Problem::usage(format!("--from needs exactly one path to upgrade to, such as {} or {}", first.name, second.name)));
         }

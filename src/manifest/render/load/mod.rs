@@ -140,7 +140,11 @@ impl Loader {
     async fn finish(mut self, path: &Path, mut set: ManifestSet) -> Result<(ManifestSet, Releases), ManifestError> {
         self.follow_skipped(&mut set).await;
         self.releases.untested.extend(untested::of_operators(&set));
-        set.settle();
+        if self.releases.declared.is_empty() && (self.releases.is_empty() || self.options.charts.namespace.is_some()) {
+            set.settle_in(self.options.charts.namespace.as_deref());
+        } else {
+            set.settle();
+        }
         self.releases.unresolved.mark(&mut set);
         if !set.objects.is_empty() || !self.releases.declared.is_empty() {
             return Ok((set, self.releases));
@@ -312,7 +316,8 @@ fn read_files(
     };
     for (&file, read) in plain.iter().zip(files::on_all_cores(&plain, read)) {
         let read = parsed.remove(file).map_or(read, Ok::<_, ManifestError>)?;
-        if !read.objects.is_empty() && given.under(root).is_dir() && file.parent().map(files::normal) != Some(files::normal(given)) {
+        let is_below = given.under(root).is_dir() && files::normal(file).starts_with(files::normal(given));
+        if !read.objects.is_empty() && is_below && file.parent().map(files::normal) != Some(files::normal(given)) {
             skipped.push(file);
         }
         set.append(read);
