@@ -54,9 +54,14 @@ impl LimitFlags {
         [("--max-outage", self.max_outage), ("--max-loss", self.max_loss)].into_iter().filter_map(|(flag, limit)| Some((flag, limit?)))
     }
 
-    /// The limits of one Redis.
+    /// The limits of one Redis, and of those that it is tested for.
     pub(super) fn of(&self, system: &str, redis: &str, session: &Session, config: &Config, selected: &dyn Fn(Event) -> bool) -> Limits {
-        let entries = config.limits.iter().filter(|(path, _)| !self.no_config_limits && covers(path, session, system, redis));
+        let sets = session.subjects.all.iter().find(|subject| subject.system.name == system).and_then(|subject| subject.sets.get());
+        let mut workloads = sets.map(|sets| sets.workloads_behind(redis)).unwrap_or_default();
+        workloads.push(redis.to_owned());
+        let is_covered = |path: &Path| workloads.iter().any(|workload| covers(path, session, system, workload));
+
+        let entries = config.limits.iter().filter(|(path, _)| !self.no_config_limits && is_covered(path));
         let entries: Vec<&PathLimits> = entries.map(|(_, limits)| limits).collect();
         let is_required = |event: Event| entries.iter().flat_map(|limits| &limits.require).any(|name| name == event.name());
         Limits {

@@ -135,6 +135,16 @@ pub(crate) struct Diagnosis {
     pub(crate) race: Option<&'static str>,
 }
 
+impl Diagnosis {
+    /// Adds the risks of a Redis that has no run of its own, unless their cause is reported already.
+    pub(crate) fn add_predictions(&mut self, facts: &Facts<'_>, observation: &Observation) {
+        let mut drafts = Vec::new();
+        add_risks(facts, observation, &mut drafts);
+        drafts.retain(|draft| self.findings.iter().all(|known| known.id != draft.finding.id));
+        self.findings.extend(weigh(facts, drafts, Vec::new()));
+    }
+}
+
 /// Gives each symptom a finding, and adds the warnings that need no symptom.
 pub(crate) fn diagnose(facts: &Facts<'_>, observation: &Observation, symptoms: &[Symptom]) -> Diagnosis {
     let (mut drafts, causes) = explain_symptoms(facts, observation, symptoms);

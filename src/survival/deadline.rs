@@ -37,6 +37,12 @@ impl Timeouts {
         self.grace + self.probes + 4 * self.slack
     }
 
+    /// How long the name of a pod that has come up may still fail to resolve.
+    pub(super) fn dns(&self) -> u64 {
+        // CoreDNS caches a missing name for 30 s. Only a target with that much slack has such a cache.
+        if self.slack >= 30_000 { 30_000 } else { 1000 }
+    }
+
     /// From the loss of a master until a replica has taken over.
     pub(super) fn election(&self, view: &View) -> u64 {
         let is_left_to_operator = !matches!(view.topology(), Topology::Sentinel | Topology::Cluster);
@@ -109,8 +115,7 @@ pub(super) struct Progress {
 impl Progress {
     /// For the wait after the manifests were applied.
     pub(super) fn at_start(timeouts: &Timeouts) -> Self {
-        // CoreDNS caches a missing name for 30 s. Only a target with that much slack has such a cache.
-        Self { dns_ms: if timeouts.slack >= 30_000 { 30_000 } else { 1000 }, ..Self::default() }
+        Self { dns_ms: timeouts.dns(), ..Self::default() }
     }
 
     /// For the wait after a fault. The fault itself causes one restart.

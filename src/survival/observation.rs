@@ -65,8 +65,13 @@ pub(crate) struct Observation {
     pub(crate) pulled: BTreeSet<String>,
     /// Nothing in the manifests forms the Redis Cluster, so the run did.
     pub(crate) formed_cluster: bool,
-    /// The name and log of a Job that should have formed it.
+    /// The name and log of a Job or service that should have formed it.
     pub(crate) failed_job: Option<(String, Log)>,
+    /// Its exit code, if it has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failed_job_exit: Option<i32>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) early_starts: Vec<EarlyStart>,
     pub(crate) route: ClientRoute,
     /// The deployment before the event.
     pub(crate) before: Settling,
@@ -384,6 +389,31 @@ pub(crate) struct Log {
     pub(crate) before_event: bool,
     /// As printed, with Redis' time stamps.
     pub(crate) lines: Vec<String>,
+}
+
+impl Log {
+    /// The last error of `redis-cli` or a shell.
+    pub(crate) fn last_error(&self) -> Option<&str> {
+        let is_error = |line: &&str| ["ERR", "Could not", "Invalid", "NOAUTH", "not found"].iter().any(|word| line.contains(word));
+        self.lines.iter().map(String::as_str).rfind(is_error)
+    }
+
+    /// Whether a shell did not find a program. An address or an option after a line break is none.
+    pub(crate) fn lacks_program(&self) -> bool {
+        let missing = self.lines.iter().filter_map(|line| line.strip_suffix("not found"));
+        let missing = missing.map(|start| start.trim_end_matches("command ").trim_end_matches([' ', ':']));
+        missing.filter_map(|start| start.rsplit(' ').next()).any(|name| !name.contains(':') && !name.starts_with('-'))
+    }
+}
+
+/// A workload that failed when it started together with Redis, and worked when it started afterwards.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct EarlyStart {
+    pub(crate) workload: String,
+    /// Of the start that failed.
+    pub(crate) log: Log,
+    /// Its owner cannot apply it later: one file, chart or kustomization has both.
+    pub(crate) is_applied_with_redis: bool,
 }
 
 /// A Kubernetes event.

@@ -159,6 +159,10 @@ pub(crate) enum SymptomKind {
     Limit(Limit),
     /// The run had to form the Redis Cluster.
     ClusterNotFormed,
+    /// The run had to start a workload again after Redis.
+    StartedEarly {
+        start: usize,
+    },
     /// A part of the deployment did not run.
     LeftOut {
         part: usize,

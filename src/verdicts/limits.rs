@@ -72,7 +72,8 @@ impl Verdict {
             }
         }
         for ((system, redis), rows) in by_redis {
-            let Limits { require, max_outage, max_loss } = limits(&system, &redis);
+            let Limits { mut require, max_outage, max_loss } = limits(&system, &redis);
+            require.retain(|event| !rows.iter().flat_map(|row| &row.survival).any(|survival| survival.leaves_to_its_set(*event)));
             let (mut tried, mut others): (Vec<_>, Vec<_>) = rows.into_iter().partition(|scenario| {
                 scenario.outcome.standing() != Standing::Broken && scenario.survival.as_ref().is_some_and(|row| row.fate != Fate::NotTried)
             });

@@ -85,6 +85,9 @@ pub struct Details {
     /// An upgrade was not tried, because the old manifests do not run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) old_do_not_run: bool,
+    /// The other Redis of its set under which the events of the whole set are listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failover_under: Option<String>,
     /// The writes made during the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<InFlight>,
@@ -150,6 +153,11 @@ impl super::ScenarioResult {
 impl Survival {
     pub(crate) fn name(&self) -> &str {
         if self.redis.is_empty() { "Redis" } else { &self.redis }
+    }
+
+    /// Whether another Redis of its set has the result of this event.
+    pub(crate) fn leaves_to_its_set(&self, event: Event) -> bool {
+        self.details.failover_under.is_some() && event.spec().needs.has_several_pods()
     }
 
     /// Whether the event did not run, or an application has no result.
@@ -312,6 +320,7 @@ impl Verdict {
         let worst = |&event: &Event| {
             let shard = self.shard.as_ref().filter(|shard| shard.leaves_out_any(event));
             let own = all.iter().filter(|redis| !shard.is_some_and(|shard| shard.leaves_out(redis.system, redis.redis, event)));
+            let own = own.filter(|redis| !redis.results.values().any(|result| result.worst.leaves_to_its_set(event)));
             let fates = own.map(|redis| (redis.results.get(&event).map_or(Fate::NotTried, fate), redis.redis));
             let (fate, redis) = fates.max_by_key(|(fate, _)| *fate).or(shard.is_none().then_some((Fate::NotTried, "")))?;
             Some((event, fate, redis.to_owned()))

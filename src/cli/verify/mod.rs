@@ -204,6 +204,7 @@ impl Verify {
         let Comparison { is_old_supplied: is_supplied, releases, .. } = self.comparison();
         what.old = self.from.clone().map(|path| OldManifests { path, is_supplied });
         what.rendered = releases;
+        what.is_one_deployment = matches!(self.request, Some(Request::Compare(_)));
         what.on_build_error = if self.is_comparison() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
         what.applications.clone_from(&self.applications.workloads);
         what
@@ -347,7 +348,9 @@ impl Verify {
         let mut possible = Vec::new();
         for case in Case::for_each_redis(cases).await {
             let is_exempt = exemptions.iter().any(|one| one.covers(&case.subject.system.name, &case.guarantee));
-            if !is_exempt && !case.lacks_workers().await {
+            // Two versions may choose other members of a set, and a comparison needs the same results of both.
+            let is_represented = !self.is_comparison() && case.is_represented().await;
+            if !is_exempt && !is_represented && !case.lacks_workers().await {
                 possible.push(case);
             }
         }

@@ -14,6 +14,7 @@ mod capability_dropped;
 mod claim_too_small;
 mod client_leaves_data;
 pub(super) mod clients_cannot_connect;
+mod cluster_command_cut;
 mod cluster_node_loses_identity;
 mod cluster_not_formed;
 mod cluster_stale_addresses;
@@ -99,6 +100,7 @@ pub(super) mod snapshot_only;
 mod split_brain_window;
 pub(super) mod split_brain_writes;
 mod stale_master_wipes_successor;
+mod start_order;
 mod too_few_replicas_to_write;
 pub(super) mod too_few_sentinels;
 mod unplanned_restart;
@@ -135,7 +137,9 @@ pub(super) const OF_ROLES: [&str; 9] = [
 
 /// The first rule that confirms a symptom explains it.
 pub(super) const RULES: &[Rule] = &[
+    cluster_command_cut::RULE,
     cluster_not_formed::RULE,
+    start_order::RULE,
     image_not_available::RULE,
     update_refused::RULE,
     image_change_not_tested::RULE,

@@ -4,13 +4,14 @@ mod demand;
 mod estimate;
 pub(crate) mod operators;
 mod passwords;
+mod sets;
 mod sharing;
 mod starts;
 mod subject;
 mod workloads;
 
 use crate::{
-    manifest::{Object, Roles},
+    manifest::{Index, Object, Roles, roles::ContainerId},
     plan::{
         built_in::BuiltIn,
         mutants::Mutant,
@@ -185,6 +186,30 @@ impl Case {
             }));
         }
         all
+    }
+
+    /// Whether the run of its event at another member of its set stands for it. From then on, that run answers for both.
+    pub(crate) async fn is_represented(&self) -> bool {
+        let Some((redis, event)) = self.redis.zip(self.tagged_event()) else { return false };
+        let subject = &self.subject;
+        let Ok((set, _)) = subject.needed().await else { return false };
+        let applications = subject.applications().await;
+        // The results of workers are listed beside those of the data of their own Redis.
+        if subject.runs_applications() {
+            return false;
+        }
+
+        let sets = subject.sets.get_or_init(|| sets::Sets::of(&Index::of(&set), |redis| subject.config.usage(&applications, redis)));
+        for remark in &sets.remarks {
+            subject.remark(remark);
+        }
+        !sets.runs(redis, event)
+    }
+
+    /// The other members of its set for which it stands.
+    pub(crate) fn represented(&self) -> Vec<ContainerId> {
+        let (Some(sets), Some((redis, event))) = (self.subject.sets.get(), self.redis.zip(self.tagged_event())) else { return Vec::new() };
+        sets.represented_by(redis, event)
     }
 
     /// The cases of [`Self::for_each_redis`] without those of these workloads. One always stays, so that there is a report.

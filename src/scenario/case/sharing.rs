@@ -4,7 +4,7 @@ use super::{Case, Provider, expected_time};
 use crate::{
     manifest::Object,
     plan::spec::Property,
-    survival::events::Replacement,
+    survival::{events::Replacement, run::SharedInterventions},
     targets::{Applied, Manner, Target, TargetError},
 };
 use std::{
@@ -68,6 +68,7 @@ struct Common {
     users: usize,
     target: Arc<OnceCell<Arc<dyn Target>>>,
     applied: Arc<AppliedOnce>,
+    interventions: SharedInterventions,
 }
 
 /// The places of a run.
@@ -120,6 +121,12 @@ impl Places {
     pub fn applied(&self, case: &Case) -> Option<Arc<AppliedOnce>> {
         let deployment = Deployment::of(case)?;
         self.common().get(&deployment).map(|common| Arc::clone(&common.applied))
+    }
+
+    /// The record of what is done to start the deployment of a case. Cases that share a place get the same one.
+    pub(crate) fn interventions(&self, case: &Case) -> SharedInterventions {
+        let Some(deployment) = Deployment::of(case) else { return Arc::default() };
+        self.common().get(&deployment).map(|common| Arc::clone(&common.interventions)).unwrap_or_default()
     }
 
     /// The case needs its place no more: what is its own goes down, what it shares when it was the last.

@@ -1,6 +1,6 @@
 //! What is tried: a system, its rendered manifests and their variants, each rendered once a run.
 
-use super::starts::Starts;
+use super::{sets::Sets, starts::Starts};
 use crate::{
     base::{redact::Redactor, root::Under as _},
     config_file::Config,
@@ -74,7 +74,7 @@ pub(crate) struct OldManifests {
 /// What a system has besides one path.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Parts {
-    /// Its Compose files in the order of `-f`, if it has several.
+    /// Its files in the order of `-f`, if it has several.
     pub(crate) paths: Vec<PathBuf>,
     /// Those of the config file, each as a system without features.
     pub(crate) variants: BTreeMap<String, Arc<Subject>>,
@@ -110,6 +110,8 @@ pub struct Subject {
     applications: OnceCell<Arc<Applications>>,
     run_applications: Option<RunApplications>,
     workers: OnceCell<Arc<Workers>>,
+    /// Unset if each Redis has its own run of every event.
+    pub(crate) sets: OnceLock<Sets>,
 }
 
 impl Subject {
@@ -164,6 +166,7 @@ impl Subject {
             applications: OnceCell::new(),
             run_applications: None,
             workers: OnceCell::new(),
+            sets: OnceLock::new(),
         }
     }
 
@@ -207,7 +210,7 @@ impl Subject {
         }
         let (base, mut supplied) = (self.render(&self.system.manifests).await?, set.as_ref().clone());
         for path in &self.with {
-            for object in &self.render(path).await?.objects {
+            for object in &self.render_beside(path, &set).await?.objects {
                 let key = object.key();
                 if set.get(&key).zip(base.get(&key)).is_some_and(|(variant, base)| variant.json != base.json) {
                     continue;
@@ -218,7 +221,27 @@ impl Subject {
                 }
             }
         }
+        self.infer_namespace(&mut supplied);
         Ok(Arc::new(supplied))
+    }
+
+    /// The objects of a path of `--with`. Those without a namespace get the one that was inferred for the set.
+    async fn render_beside(&self, path: &Path, set: &ManifestSet) -> Rendered {
+        let mut with = self.render(path).await?;
+        if let Some((namespace, evidence)) = set.inferred_namespace() {
+            for object in &mut Arc::make_mut(&mut with).objects {
+                object.assume_namespace(namespace, evidence);
+            }
+        }
+        Ok(with)
+    }
+
+    /// Infers the namespace of a set with the objects of `--with`: the host names may be in a supplied ConfigMap.
+    fn infer_namespace(&self, set: &mut ManifestSet) {
+        let has_releases = self.releases().is_some_and(|releases| !releases.is_empty() || !releases.declared.is_empty());
+        if !self.with.is_empty() && !has_releases && self.options.charts.namespace.is_none() {
+            set.infer_namespace();
+        }
     }
 
     /// Of the set that is applied what its Redis needs, and what has nothing to do with it in one sentence.
@@ -299,10 +322,11 @@ impl Subject {
         let whole = async {
             let mut set = self.render(path).await?.as_ref().clone();
             for path in self.with.iter().filter(|_| !is_supplied) {
-                let with = self.render(path).await?;
+                let with = self.render_beside(path, &set).await?;
                 set.objects.retain(|object| with.get(&object.key()).is_none());
                 set.objects.extend(with.objects.iter().cloned());
             }
+            self.infer_namespace(&mut set);
             Ok(set)
         };
         Some(whole.await)
@@ -333,6 +357,14 @@ impl Subject {
         let pods: BTreeMap<_, _> = roles.servers().map(|server| (&server.id.workload, server.replicas)).collect();
         let all: u64 = pods.into_values().map(|replicas| replicas.unwrap_or(1)).sum();
         usize::try_from(all).unwrap_or(usize::MAX).max(1)
+    }
+
+    /// Whether it is one release, chart or kustomization.
+    pub(crate) fn is_applied_at_once(&self) -> bool {
+        match self.releases().map_or(0, |releases| releases.declared.len()) {
+            0 => matches!(Candidate::named(&self.system.manifests, &self.options).kind, Kind::Chart | Kind::Kustomization),
+            releases => releases == 1,
+        }
     }
 
     /// The paths of its manifests, as `verify` takes them.

@@ -136,11 +136,20 @@ impl Checked {
         for (_, problem) in observation.crashed_sidecars(before) {
             self.report(SymptomKind::Unhealthy(problem.clone()), true, problem.text);
         }
+        for (start, early) in observation.early_starts.iter().enumerate() {
+            self.report(
+                SymptomKind::StartedEarly { start },
+                early.is_applied_with_redis,
+                format!("{} failed at its first start", early.workload),
+            );
+        }
         if observation.formed_cluster {
             let severity = match &observation.failed_job {
                 None => Severity::Warning,
                 // The stand-in for the Job's image may lack a tool.
-                Some((_, log)) if log.lines.is_empty() || log.lines.iter().any(|line| line.ends_with("not found")) => Severity::Untested,
+                Some((_, log)) if log.lines.is_empty() || log.lacks_program() => Severity::Untested,
+                // It may only need more time.
+                Some((_, log)) if observation.failed_job_exit.is_none() && log.last_error().is_none() => Severity::Untested,
                 Some(_) => Severity::Error,
             };
             self.symptoms.push(Symptom { kind: SymptomKind::ClusterNotFormed, severity, text: "no cluster node had slots".into() });

@@ -11,7 +11,8 @@ fn has_rollout(workload: &ObjectKey) -> bool {
 }
 
 pub(super) async fn inject(run: &Run) -> Result {
-    let (workload, servers) = (&run.plan.redis.server.id.workload, &run.deployment.servers);
+    let servers = &run.deployment.servers;
+    let workload = &servers[0].role.id.workload;
     if !has_rollout(workload) {
         run.skip(format!("a {} has no rollout", workload.kind));
         return Ok(());

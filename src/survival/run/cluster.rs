@@ -1,109 +1,179 @@
 //! Waits for the manifests to form a Redis Cluster, and forms it as an administrator would if they do not.
 
-use super::Run;
+use super::{
+    Run,
+    setup::{self, Attempts, FailedSetup},
+};
 use crate::{
     base::wait::Poll,
-    manifest::{Object, Workload, json},
+    manifest::Object,
     survival::{
         Error, Result,
-        observation::{Log, Settling},
+        observation::{EarlyStart, Settling},
         topology::SLOTS,
         traffic::Answer,
-        view::{Member, View},
+        view::{Member, Redis, View},
     },
-    targets::{ContainerRef, is_of},
 };
-use k8s_openapi::api::batch::v1::Job;
-use serde::Deserialize as _;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::collections::BTreeMap;
 
 /// How long a Job or script may take to form the cluster once all pods are up. The usual ones sleep for up to a minute first.
 const FORMING_MS: u64 = 90_000;
 /// From this many nodes on, every master gets a replica, as with `--cluster-replicas 1`.
 const WITH_REPLICAS: usize = 6;
 
-/// Whether a script or variable of this object forms a cluster.
-fn forms_cluster(object: &Object) -> bool {
-    let mut texts = Vec::new();
-    json::every_text(&object.json, &mut texts);
-    let text = texts.join(" ").to_lowercase();
-    ["--cluster create", "redis-trib", "addslots", "_cluster_creator"].iter().any(|words| text.contains(words))
+/// How a cluster came to be.
+#[derive(Clone, Debug)]
+pub(super) enum Forming {
+    /// With the set-ups that had to run again once the nodes were up.
+    ByManifests(Vec<EarlyStart>),
+    ByRun(Option<FailedSetup>),
 }
 
-/// Scenarios that share a deployment form its cluster one at a time. They know it by the run id of a node.
-fn turn_of(run_id: String) -> Arc<tokio::sync::Mutex<()>> {
-    static TURNS: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>> = Mutex::new(BTreeMap::new());
-    let mut turns = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
-    turns.retain(|_, turn| Arc::strong_count(turn) > 1);
-    Arc::clone(turns.entry(run_id).or_default())
+fn known_slots(redis: &Redis) -> usize {
+    redis.cluster.iter().flat_map(|node| &node.slots).map(|(first, last)| usize::from(last - first) + 1).sum()
+}
+
+fn has_slots(nodes: &[Member]) -> bool {
+    nodes.iter().filter_map(Member::redis).any(|redis| known_slots(redis) > 0)
+}
+
+/// Whether each node has its role, and knows a master for every slot.
+fn is_formed(nodes: &[Member]) -> bool {
+    let has_role = |redis: &Redis| redis.follows.is_some() || redis.myself().is_some_and(|node| !node.slots.is_empty());
+    nodes.iter().filter_map(Member::redis).all(|redis| has_role(redis) && known_slots(redis) == SLOTS)
 }
 
 impl Run {
     /// Returns whether the Redis under test is in cluster mode.
     pub(super) async fn form_cluster(&self, started: &Settling) -> Result<bool> {
-        // A cluster needs three masters, so a smaller workload is one part of a cluster of several workloads.
-        let is_part = self.expected.pods[0].2 < 3;
-        let own = |view: &View| -> Vec<Member> {
-            let nodes =
-                view.redis().filter(|(member, redis)| !redis.cluster.is_empty() && (is_part || self.deployment.servers[0].runs(member)));
-            nodes.map(|(member, _)| member.clone()).collect()
-        };
-        let has_slots =
-            |view: &View| own(view).iter().filter_map(Member::redis).flat_map(|redis| &redis.cluster).any(|node| !node.slots.is_empty());
-        if !own(&started.view).iter().any(|node| self.deployment.servers[0].runs(node)) {
+        let nodes = self.cluster_nodes(&started.view);
+        if !nodes.iter().any(|node| self.deployment.servers[0].runs(node)) {
             return Ok(false);
         }
-        let set = &self.plan.set;
-        let in_a_file = set.of_kind("ConfigMap").any(forms_cluster);
-        let all_jobs: Vec<&Object> = set.of_kind("Job").filter(|job| in_a_file || forms_cluster(job)).collect();
-        let jobs: Vec<&Object> = all_jobs.iter().copied().filter(|job| self.plan.can_run(job)).collect();
-        // A script that no workload mentions is for an administrator.
-        let workloads: String = set.workloads().map(|workload| workload.object.json.to_string()).collect();
-        let is_used = |object: &&Object| {
-            Workload::of(object).is_some()
-                || json::map(&object.json, "/data").keys().any(|file| file.ends_with(".sh") && workloads.contains(file))
+
+        let id = nodes.into_iter().filter_map(|node| node.run_id).min().unwrap_or_default();
+        let mut interventions = self.plan.interventions.lock().await;
+        let forming = match interventions.clusters.get(&id) {
+            Some(known) => known.clone(),
+            None => self.await_or_form().await?,
         };
-        let by_pods = all_jobs.is_empty() && set.objects.iter().filter(is_used).any(forms_cluster);
-        let mut until = self.deployment.now_ms() + FORMING_MS;
-        self.watch(async |view| {
-            // The replicas follow within seconds, even if the Job keeps running.
-            if has_slots(view) {
-                until = until.min(view.at_ms + self.timeouts.slack);
+        interventions.clusters.insert(id, forming.clone());
+        // The latest view decides which workloads belong to this cluster.
+        self.poll().await?;
+
+        let mut observation = self.observation.borrow_mut();
+        match forming {
+            Forming::ByManifests(early_starts) => observation.early_starts = early_starts,
+            Forming::ByRun(failed) => {
+                observation.formed_cluster = true;
+                observation.failed_job_exit = failed.as_ref().and_then(|setup| setup.exit_code);
+                observation.failed_job = failed.map(|setup| (setup.name, setup.log));
             }
-            let mut is_forming = by_pods;
-            for job in &jobs {
-                let live = self.deployment.target.get(&job.key()).await?.as_ref().map(Job::deserialize).transpose()?;
-                is_forming |= live.is_some_and(|job| job.status.and_then(|status| status.conditions).is_none_or(|ends| ends.is_empty()));
-            }
-            Ok(if is_forming && view.at_ms < until { self.awaiting("the manifests to form the cluster", until) } else { Poll::Ready(()) })
-        })
-        .await?;
-        let turn = turn_of(own(&started.view).into_iter().filter_map(|node| node.run_id).min().unwrap_or_default());
-        let _turn = turn.lock().await;
-        let view = self.poll().await?;
-        if !has_slots(&view) {
-            let failed_job = match jobs.first() {
-                Some(job) => Some((job.name().to_owned(), self.log_of(job).await?)),
-                None => None,
-            };
-            self.join(&own(&view)).await?;
-            let mut observation = self.observation.borrow_mut();
-            (observation.formed_cluster, observation.failed_job) = (true, failed_job);
         }
         Ok(true)
     }
 
-    async fn log_of(&self, job: &Object) -> Result<Log> {
-        let (target, namespace) = (&self.deployment.target, job.namespace().to_owned());
-        let pods = target.list("Pod", Some(&namespace)).await?;
-        let pod = pods.iter().rfind(|pod| is_of(pod, &job.key())).map(|pod| json::text(pod, "/metadata/name").to_owned());
-        let container =
-            Workload::of(job).and_then(|job| job.containers().find(|container| !container.init).map(|main| main.name().to_owned()));
-        let Some((pod, container)) = pod.zip(container) else { return Ok(Log::default()) };
-        Ok(super::logs::read(target.as_ref(), &ContainerRef { namespace, pod, container }, false).await)
+    fn cluster_nodes(&self, view: &View) -> Vec<Member> {
+        // A cluster needs three masters, so a smaller workload is one part of a cluster of several workloads.
+        let is_part = self.expected.pods[0].2 < 3;
+        let nodes = view.redis().filter(|(_, redis)| !redis.cluster.is_empty()).map(|(member, _)| member);
+        nodes.filter(|member| is_part || self.deployment.servers[0].runs(member)).cloned().collect()
+    }
+
+    async fn await_or_form(&self) -> Result<Forming> {
+        let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
+        let by_pods = setups.is_empty() && setup::may_be_in_pods(&self.plan.set);
+        setups.retain(|setup| self.plan.can_run(setup));
+
+        let too_early = self.await_setups(&setups, by_pods).await?;
+        let mut early_starts = Vec::new();
+        if !too_early.is_empty() && !has_slots(&self.cluster_nodes(&self.poll().await?)) {
+            self.await_dns().await?;
+            for setup in too_early {
+                early_starts.push(self.run_again(setup).await?);
+            }
+            self.await_setups(&setups, by_pods).await?;
+        }
+
+        let nodes = self.cluster_nodes(&self.poll().await?);
+        if has_slots(&nodes) {
+            return Ok(Forming::ByManifests(early_starts));
+        }
+        let failed = self.first_failure(&setups).await?;
+        self.join(&nodes).await?;
+
+        let until = self.deployment.now_ms() + self.timeouts.slack;
+        self.watch(async |view| {
+            let is_done = is_formed(&self.cluster_nodes(view)) || view.at_ms > until;
+            Ok(if is_done { Poll::Ready(Forming::ByRun(failed.clone())) } else { self.awaiting("the cluster nodes to meet", until) })
+        })
+        .await
+    }
+
+    /// Waits until the cluster is formed, or each set-up has failed with all nodes up. Returns those that gave up before that.
+    async fn await_setups<'s>(&self, setups: &[&'s Object], by_pods: bool) -> Result<Vec<&'s Object>> {
+        let reachable_ms = self.deployment.now_ms() + self.timeouts.dns();
+        let mut until = self.deployment.now_ms() + FORMING_MS;
+        // By set-up, the attempts that began while a node may have been out of reach.
+        let mut early_attempts = BTreeMap::new();
+
+        self.watch(async |view| {
+            let nodes = self.cluster_nodes(view);
+            // The replicas follow within seconds, even if the set-up keeps running.
+            if has_slots(&nodes) {
+                until = until.min(view.at_ms + self.timeouts.slack);
+            }
+
+            let mut is_forming = by_pods && !is_formed(&nodes);
+            let mut too_early = Vec::new();
+            for &setup in setups {
+                let Some(attempts) = Attempts::of(self.target(), setup).await? else { continue };
+                let early = early_attempts.entry(setup.key()).or_insert(attempts.begun);
+                if view.at_ms <= reachable_ms {
+                    *early = attempts.begun;
+                }
+
+                let has_had_its_chance = attempts.ended > *early;
+                if attempts.is_over && !has_had_its_chance {
+                    too_early.push(setup);
+                }
+                // A Job may go on to create users or data. Anything else is restarted, and so never ends.
+                let has_work = if has_slots(&nodes) {
+                    !is_formed(&nodes) || setup.kind() == "Job"
+                } else {
+                    !has_had_its_chance || attempts.may_still_succeed(self.target(), setup).await
+                };
+                is_forming |= has_work && !attempts.is_over;
+            }
+            Ok(if is_forming && view.at_ms < until {
+                self.awaiting("the manifests to form the cluster", until)
+            } else {
+                Poll::Ready(too_early)
+            })
+        })
+        .await
+    }
+
+    /// Applies a Job or a Pod again, as its owner does once the nodes are up.
+    async fn run_again(&self, setup: &Object) -> Result<EarlyStart> {
+        let key = setup.key();
+        let log = self.first_failure(&[setup]).await?.map(|failed| failed.log).unwrap_or_default();
+
+        self.remove(&key).await?;
+        self.await_no_pods(&key).await?;
+        self.target().apply(std::slice::from_ref(setup)).await?;
+        Ok(self.early_start(&key, log))
+    }
+
+    /// How the first of the set-ups that was started has failed.
+    async fn first_failure(&self, setups: &[&Object]) -> Result<Option<FailedSetup>> {
+        for setup in setups {
+            if let Some(attempts) = Attempts::of(self.target(), setup).await? {
+                return Ok(Some(attempts.failure(self.target(), setup).await));
+            }
+        }
+        Ok(None)
     }
 
     /// Does what `redis-cli --cluster create` does.

@@ -151,8 +151,22 @@ impl Run {
         parts.filter_map(|id| Some((id.workload.to_string(), id.name.clone(), self.plan.missing_image(&id)?.to_owned()))).collect()
     }
 
-    fn replicates(&self, server: &roles::Server) -> bool {
+    pub(super) fn replicates(&self, server: &roles::Server) -> bool {
         self.plan.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.replicates)
+    }
+
+    /// Lets events hit a master that the Redis under test stands for, if the Cluster has made a replica of that Redis.
+    pub(super) fn prefer_master(&mut self) {
+        let view = self.view();
+        let has_master = |server: &Server| view.masters().any(|(member, _)| server.runs(member));
+        let servers = &mut self.deployment.servers;
+        if view.topology() != Topology::Cluster || has_master(&servers[0]) {
+            return;
+        }
+        if let Some(master) = servers.iter().position(|server| self.plan.represented.contains(&server.role.id) && has_master(server)) {
+            servers.swap(0, master);
+            self.observation.get_mut().workload = servers[0].role.id.workload.to_string();
+        }
     }
 
     /// Leaves out the peers that turned out to belong to another Redis.

@@ -15,6 +15,7 @@ mod inject;
 mod listening;
 mod logs;
 mod operator;
+mod order;
 mod pace;
 mod probes;
 mod restore;
@@ -22,6 +23,7 @@ mod rollout;
 mod route;
 mod samples;
 mod scenario;
+mod setup;
 mod shards;
 mod stall;
 mod stop;
@@ -36,7 +38,7 @@ use super::{
     deadline::{Progress, Timeouts},
     deployment::Deployment,
     events::Needs,
-    observation::{Observation, Settling},
+    observation::{EarlyStart, Observation, Settling},
     result::{Severity, Symptom, SymptomKind},
     topology::Expected,
     view::{Member, Problem, ProblemKind, State, Topology, View},
@@ -59,6 +61,7 @@ pub(crate) use scenario::Goal;
 pub(crate) use shards::{Data, WRITES};
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeMap,
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -86,7 +89,24 @@ pub(crate) struct Plan {
     pub(crate) start_timeout: Duration,
     /// The path that is tested.
     pub(crate) path: PathBuf,
+    /// It is one chart or kustomization, so its owner chooses no order.
+    pub(crate) is_applied_at_once: bool,
+    /// The other Redis of its set for which the result stands.
+    pub(crate) represented: Vec<roles::ContainerId>,
+    pub(crate) interventions: SharedInterventions,
 }
+
+/// What runs have done to start a deployment, in the place of its owner.
+#[derive(Default)]
+pub(crate) struct Interventions {
+    /// The replicas and Sentinels that were started again.
+    restarted: Vec<EarlyStart>,
+    /// How each cluster was formed, by the lowest run id of its nodes.
+    clusters: BTreeMap<String, cluster::Forming>,
+}
+
+/// Scenarios that share a deployment intervene one at a time.
+pub(crate) type SharedInterventions = Arc<tokio::sync::Mutex<Interventions>>;
 
 /// A deployment under test. The cells let a poll run beside the injection of a fault.
 pub(crate) struct Run {
@@ -172,10 +192,11 @@ impl Run {
             progress.limit_ms = None;
         }
         let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_of_a_pod()).await?;
-        if run.plan.resource().is_none() && run.form_cluster(&pods).await? {
+        if run.plan.resource().is_none() && Box::pin(run.form_cluster(&pods)).await? {
             progress.advanced_ms = run.deployment.now_ms();
         }
         run.drop_unrelated()?;
+        run.prefer_master();
         run.expect_pods().await?;
         run.expected.unready_replicas = run.view().has_only_master_ready();
         if run.view().topology() == Topology::Sentinel {

@@ -66,7 +66,12 @@ pub(super) struct LiveShard {
 impl Run {
     /// Makes a shard of each ready and writable master.
     pub(super) async fn find_shards(&mut self, view: &View) -> Result {
-        for (master, redis) in view.masters().filter(|(member, redis)| member.ready && redis.refuses.is_none()) {
+        let mut masters: Vec<_> = view.masters().filter(|(member, redis)| member.ready && redis.refuses.is_none()).collect();
+        // Faults of the master hit the first shard, so that is one of the Redis under test.
+        let own = &self.deployment.servers[0];
+        masters.sort_by_key(|(master, _)| !own.runs(master) && !view.replicas_of(master).any(|(replica, _)| own.runs(replica)));
+
+        for (master, redis) in masters {
             let allowed = self.deployment.server(master)?.access.key_prefix();
             let mut prefix = format!("{allowed}redis-conformance:");
             let mut slot = None;

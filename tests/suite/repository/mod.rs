@@ -23,6 +23,7 @@ mod own_systems;
 mod procedures;
 mod races;
 mod secrets;
+mod sets;
 mod start;
 mod supplied;
 mod ticks;

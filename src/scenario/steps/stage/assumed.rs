@@ -60,6 +60,10 @@ pub(crate) fn records(stage: &Stage) -> Vec<Assumption> {
     if !stage.case.subject.repaired_errors().is_empty() {
         all.push(Assumption::new(Kind::RepairedCopy, Effect::Helps, "manifests", "a repaired copy of the manifests ran"));
     }
+    if let Some((namespace, place)) = stage.set.as_ref().and_then(|set| set.inferred_namespace()) {
+        let text = format!("the objects name no namespace, and ran in {namespace}, as the host name at {place} suggests");
+        all.push(Assumption::new(Kind::Invented, Effect::Helps, format!("the namespace {namespace}"), text));
+    }
     all.extend_from_slice(&stage.assumed.records);
     let (Ok(applied), Ok(roles)) = (stage.applied(), stage.roles()) else { return all };
     for without in applied.without_program.iter().filter(|without| roles.servers().any(|server| server.id.workload == without.owner)) {

@@ -54,7 +54,7 @@ pub(crate) struct Stage {
     /// The example programs that ran in the place of images.
     pub(crate) fixtures: Vec<String>,
     pub(crate) assumed: assumed::Assumed,
-    places: Arc<Places>,
+    pub(in crate::scenario::steps) places: Arc<Places>,
     target: Option<Arc<dyn Target>>,
     /// The same target, without the recording of its calls.
     unrecorded: Option<Arc<dyn Target>>,

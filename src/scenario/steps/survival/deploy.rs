@@ -180,6 +180,9 @@ pub(in crate::scenario::steps) fn plan(world: &World) -> Step<Plan> {
         redactor: world.stage.evidence().redactor().clone(),
         path: world.stage.case.subject.system.manifests.clone(),
         start_timeout: world.stage.default_timeout(),
+        is_applied_at_once: world.stage.case.subject.is_applied_at_once(),
+        represented: world.stage.case.represented(),
+        interventions: world.stage.places.interventions(&world.stage.case),
     })
 }
 

@@ -41,6 +41,9 @@ impl World {
         let index = Index::of(&plan.set);
         let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
         let mut diagnosis = rules::diagnose(&facts, observation, symptoms);
+        for redis in plan.roles.redis.iter().filter(|redis| plan.represented.contains(&redis.server.id)) {
+            diagnosis.add_predictions(&Facts::new(&index, &plan.roles, redis, &plan.usage), observation);
+        }
         let releases = self.stage.case.subject.releases().filter(|releases| !releases.is_empty() && !diagnosis.findings.is_empty());
         if let Some(releases) = releases {
             let addresses = values::addresses(plan, observation, symptoms);

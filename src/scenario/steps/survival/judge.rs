@@ -53,6 +53,8 @@ impl World {
         let of_compose = redis.as_ref().is_some_and(|redis| redis.of_compose);
         let compose_names = self.stage.applications().map(|applications| applications.names.clone()).unwrap_or_default();
         let (redis, container) = redis.map(|redis| (redis.workload.to_string(), redis.container)).unwrap_or_default();
+        let case = &self.stage.case;
+        let failover_under = case.subject.sets.get().and_then(|sets| sets.failover_under(case.redis?));
         Survival {
             redis,
             container,
@@ -65,7 +67,7 @@ impl World {
             down_ms: None,
             causes: Vec::new(),
             pods: BTreeMap::new(),
-            details: Details { of_compose, compose_names, ..Details::default() },
+            details: Details { of_compose, compose_names, failover_under, ..Details::default() },
         }
     }
 }

@@ -3,6 +3,7 @@
 mod applications;
 pub(super) mod deploy;
 pub(super) mod diagnose;
+pub(super) mod interventions;
 pub(crate) mod judge;
 mod upgrade;
 mod values;

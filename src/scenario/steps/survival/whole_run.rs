@@ -34,7 +34,7 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
     let mut observation = run.observation.borrow().clone();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&observation)?);
     let mut symptoms = symptoms_of(&mut observation, allows_loss);
-    symptoms.retain(|symptom| !is_allowed_loss(symptom, allows_loss));
+    symptoms.retain(|symptom| !is_allowed_loss(symptom, allows_loss) && !super::interventions::is_error_of_system(symptom));
 
     // As in `verify PATH`, what does not matter for the use of this Redis is a hint.
     let (applications, config) = (world.stage.applications()?, &run.plan.config);

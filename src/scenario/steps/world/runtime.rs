@@ -6,7 +6,7 @@ use crate::{
     scenario::steps::{
         Failure, Step, World,
         stage::obstacles,
-        survival::{deploy, diagnose, judge},
+        survival::{deploy, diagnose, interventions, judge},
     },
     survival::{
         Event,
@@ -177,10 +177,17 @@ async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
     }
     let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
     let (missing_tool, target, client) = (world.stage.missing_tool(workloads).await?, world.stage.target().await?, world.client().await?);
+    // A scenario that applies the manifests in a `When` step tests its own order.
+    let chooses_order = world.last_action().is_none();
+    let started = async move {
+        let run = Run::start(plan, target, client, limit).await?;
+        if chooses_order { run.start_in_order(limit).await } else { Ok(run) }
+    };
     let run = tokio::select! {
-        run = Box::pin(Run::start(plan, target, client, limit)) => Rc::new(run?),
+        run = Box::pin(started) => Rc::new(run?),
         missing = missing_tool => return Err(missing?),
     };
+    Box::pin(interventions::record(world, &run)).await;
     if limit.is_none() {
         judge::explain_crashes(world, &run).await?;
         if !run.is_writable() {

@@ -1,0 +1,74 @@
+//! Records what the run did to start a deployment, so that no guarantee gets its tick for that.
+
+use crate::{
+    base::assumption::{Assumption, Effect, Kind},
+    manifest::roles::has_words,
+    plan::spec::Property,
+    scenario::{
+        case::{Case, DEPLOYS},
+        steps::World,
+    },
+    survival::{
+        Severity,
+        check::check,
+        observation::Observation,
+        result::{Symptom, SymptomKind},
+        run::Run,
+    },
+};
+
+/// Requests whose answers show how a Cluster was formed.
+const LAYOUT_REQUESTS: [&str; 5] = ["cluster check", "cluster info", "cluster nodes", "cluster shards", "cluster slots"];
+
+pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Run) {
+    let observation = run.observation.borrow().clone();
+    let case = &world.stage.case;
+    world.stage.assumed.extend(assumptions(case, &observation));
+
+    // An event reports them among its own findings.
+    let has_failure = observation.failed_job.is_some() || !observation.early_starts.is_empty();
+    if !has_failure || case.tagged_event().is_some() || case.mutant.is_some() {
+        return;
+    }
+    let mut symptoms = check(&observation).symptoms;
+    symptoms.retain(is_error_of_system);
+    for finding in world.diagnose(&run.plan, &observation, &symptoms).await.findings {
+        if finding.severity == Severity::Error {
+            case.subject.starts.record_error(finding, None);
+        }
+    }
+}
+
+/// Whether [`record`] reports it for the whole system, so that no scenario warns of it.
+pub(super) fn is_error_of_system(symptom: &Symptom) -> bool {
+    symptom.severity == Severity::Error && matches!(symptom.kind, SymptomKind::ClusterNotFormed | SymptomKind::StartedEarly { .. })
+}
+
+fn assumptions(case: &Case, observation: &Observation) -> Vec<Assumption> {
+    let effect = |is_about_it: bool| if is_about_it || case.is_tagged(DEPLOYS) { Effect::Decides } else { Effect::Helps };
+    let mut records = Vec::new();
+
+    for start in &observation.early_starts {
+        let text = format!("{} failed at first, and the run started it again after Redis; let its script wait for Redis", start.workload);
+        records.push(Assumption::new(Kind::Invented, effect(false), "that Redis starts first", text));
+    }
+
+    if observation.formed_cluster {
+        let text = match &observation.failed_job {
+            Some((name, _)) => format!("{name} did not form the Cluster, so the run did; its log is in the evidence"),
+            None => "the run formed the Cluster, because nothing that ran here does; add a job that forms it".to_owned(),
+        };
+        records.push(Assumption::new(Kind::Invented, effect(may_be_about_forming(case, observation)), "that the Cluster is formed", text));
+    }
+    records
+}
+
+/// Without a fault, a scenario checks what the start has left. After a failed set-up, that is the work of the run.
+fn may_be_about_forming(case: &Case, observation: &Observation) -> bool {
+    let steps = &case.scenario.steps;
+    if steps.have(Property::InjectsFault) || case.is_generic() {
+        return false;
+    }
+    let mut texts = steps.iter().flat_map(|step| [&step.value].into_iter().chain(&step.docstring));
+    observation.failed_job.is_some() || texts.any(|text| LAYOUT_REQUESTS.iter().any(|request| has_words(text, request)))
+}

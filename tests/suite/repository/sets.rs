@@ -1,0 +1,161 @@
+//! A set of servers is deployed as its owner does it, and runs once.
+
+use super::Repository;
+use rstest::rstest;
+use serde_json::Value;
+
+const REDIS: &str = include_str!("../../../fixtures/sets/redis.yaml");
+const SCRIPT: &str = include_str!("../../../fixtures/sets/script.yaml");
+const SENTINELS: &str = include_str!("../../../fixtures/sets/sentinels.yaml");
+const CREATE: &str = "redis-cli --cluster create a:6379 b:6379 c:6379 --cluster-yes";
+
+fn sentinel_set() -> Repository {
+    let single = |name: &str| {
+        format!("{{apiVersion: v1, kind: Pod, metadata: {{name: {name}}}, spec: {{containers: [{{name: a, image: 'redis:7'}}]}}}}")
+    };
+    let repository = Repository::of(&[("redis.yaml", REDIS), ("script.yaml", SCRIPT), ("watch/sentinels.yaml", SENTINELS)]);
+    repository.write(&[("copy.yaml", REDIS), ("other.yaml", SCRIPT), ("cache.yaml", &single("cache")), ("queue.yaml", &single("queue"))]);
+    repository
+}
+
+/// A project with the services `a`, `b` and `c`, which get these options.
+fn compose(options: [&str; 3], more: &str) -> Repository {
+    let mut text = "volumes: {data-a: {}, data-b: {}, data-c: {}}\nservices:\n".to_owned();
+    for (name, options) in ["a", "b", "c"].into_iter().zip(options) {
+        let command = format!("--appendonly yes --repl-diskless-sync-delay 0 {options}");
+        text += &format!("  {name}: {{image: 'redis:7.0', restart: always, volumes: ['data-{name}:/data'], command: {command}}}\n");
+    }
+    Repository::of(&[("compose.yaml", &format!("{text}  {more}\n"))])
+}
+
+fn cluster(setup: Option<&str>) -> Repository {
+    let service = setup.map(|script| format!("join: {{image: 'redis:7.0', command: [sh, -c, {script:?}]}}"));
+    compose(["--cluster-enabled yes --cluster-node-timeout 2000"; 3], &service.unwrap_or_default())
+}
+
+fn add_system(repository: &Repository, manifests: &str, steps: &str) {
+    let feature = format!("Feature: F\n@OWN-1\nRule: It holds\nScenario: S\n{steps}\n");
+    let config = format!("systems:\n  own: {{features: own.feature, manifests: {manifests}}}\n");
+    repository.write(&[("own.feature", &feature), ("redis-conformance.yaml", &config)]);
+}
+
+fn column(list: &Value, field: &str) -> String {
+    list.as_array().expect("a list").iter().filter_map(|entry| entry[field].as_str()).collect::<Vec<_>>().join(" ")
+}
+
+#[rstest]
+#[case::parts("redis.yaml script.yaml watch", "redis.yaml")]
+#[case::independent("cache.yaml queue.yaml", "cache.yaml queue.yaml")]
+#[case::alternatives("redis.yaml copy.yaml script.yaml", "redis.yaml copy.yaml")]
+#[case::two_configurations("redis.yaml script.yaml other.yaml", "script.yaml other.yaml")]
+fn paths_that_need_each_other_are_one_deployment(#[case] paths: &str, #[case] deployments: &str) {
+    let answer = sentinel_set().run(&format!("check {paths} --format json"));
+    answer.passes();
+    assert_eq!(column(&answer.json()["deployments"], "name"), deployments);
+}
+
+#[rstest]
+#[case::inferred("", "StatefulSet depot/stock")]
+#[case::stated("--release-namespace other", "StatefulSet other/stock")]
+fn objects_without_a_namespace_get_that_of_their_owner(#[case] flags: &str, #[case] redis: &str) {
+    sentinel_set().run(&format!("list redis.yaml script.yaml {flags}")).is(0, &[redis]);
+}
+
+#[test]
+fn a_system_may_list_plain_manifests() {
+    let repository = sentinel_set();
+    add_system(&repository, "[redis.yaml, script.yaml]", "Given the manifests\nThen no object exposes Redis outside the cluster");
+    repository.run("verify own").is(0, &["assuming the namespace depot"]);
+}
+
+#[rstest]
+#[case::once("$master 6379", "$master 6379", true)]
+#[case::with_a_default("$master 6379", "${master:-stock-0.stock} 6379", false)]
+#[case::with_a_wait("master=", "until redis-cli -h stock-1.stock ping; do sleep 1; done; master=", false)]
+fn check_predicts_a_sentinel_that_asks_too_early(#[case] from: &str, #[case] to: &str, #[case] is_predicted: bool) {
+    let repository = sentinel_set();
+    repository.write(&[("watch/sentinels.yaml", &SENTINELS.replace(from, to))]);
+    let answer = repository.run("check redis.yaml script.yaml watch");
+    assert_eq!(answer.output.contains("start-order"), is_predicted, "{}", answer.output);
+}
+
+#[rstest]
+#[case::alike("--replicaof a 6379", "", "3 scenarios")]
+#[case::other_settings("--replicaof a 6379 --appendfsync no", "", "4 scenarios")]
+#[case::a_client_of_its_own("--replicaof a 6379", "web: {image: web, environment: {REDIS_URL: 'redis://c:6379'}}", "4 scenarios")]
+#[case::unrelated("", "", "6 scenarios")]
+fn only_a_member_that_differs_has_its_own_events(#[case] options: &str, #[case] more: &str, #[case] count: &str) {
+    compose(["", "--replicaof a 6379", options], more).run("verify . --event failover,container-killed --dry-run").is(0, &[count]);
+}
+
+#[test]
+fn a_set_up_that_names_each_node_adds_no_run() {
+    cluster(Some(CREATE)).run("verify . --event container-killed --dry-run").is(0, &["1 scenario;"]);
+}
+
+#[test]
+#[ignore = "slow: runs a failover"]
+fn a_required_failover_counts_for_the_whole_set() {
+    let repository = compose(["", "--replicaof a 6379", "--replicaof a 6379 --appendfsync no"], "");
+    repository.write(&[("redis-conformance.yaml", "limits: {.: {require: [failover]}}")]);
+    let answer = repository.run("verify . --event failover,container-terminated --require failover --format json");
+    answer.is(0, &["in the place of b", "\"failover_under\": \"Deployment default/a\""]);
+}
+
+#[rstest]
+#[case::a_race("down-after-milliseconds", 0, "start-order")]
+#[case::broken_in_any_order("down-after-seconds", 1, "down-after-seconds")]
+#[ignore = "slow: starts Sentinels twice"]
+fn sentinels_that_fail_start_again_after_redis(#[case] setting: &str, #[case] exit: i32, #[case] words: &str) {
+    let repository = sentinel_set();
+    repository.write(&[("watch/sentinels.yaml", &SENTINELS.replace("down-after-milliseconds", setting))]);
+    let answer = repository.run("verify redis.yaml --with script.yaml --with watch --event container-terminated --format json");
+    answer.is(exit, &[words]);
+    assert_eq!(column(&answer.json()["findings"], "id").contains("start-order"), exit == 0, "{}", answer.output);
+}
+
+#[rstest]
+#[case::formed(Some(CREATE), 0, "")]
+#[case::by_hand(None, 0, "cluster-not-formed")]
+#[case::too_few_nodes(Some("redis-cli --cluster create a:6379 b:6379 c:6379 --cluster-replicas 1 --cluster-yes"), 1, "cluster-not-formed")]
+#[case::a_line_break(Some("redis-cli --cluster create\na:6379 b:6379 c:6379 --cluster-yes"), 1, "cluster-command-cut")]
+#[case::a_fixed_address(
+    Some("redis-cli --cluster create a:6379 b:6379 c:6379 127.0.0.1:6379"),
+    4,
+    "cluster-not-formed client-host-not-found"
+)]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_set_up_that_fails_is_the_finding(#[case] setup: Option<&str>, #[case] exit: i32, #[case] id: &str) {
+    let answer = cluster(setup).run("verify . --event container-terminated --format json");
+    answer.is(exit, &["\"acknowledged\": 900"]);
+    assert_eq!(column(&answer.json()["findings"], "id"), id, "{}", answer.output);
+    assert_eq!(column(&answer.json()["survival"], "redis"), "Deployment default/a");
+}
+
+#[rstest]
+#[case::by_the_files(Some(CREATE), 0, "OWN-1")]
+#[case::by_the_run(None, 4, "the run formed the Cluster")]
+#[case::after_a_failure(Some("redis-cli --cluster create a:6379 b:6379 --cluster-yes"), 1, "error[cluster-not-formed]")]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_rule_about_forming_holds_only_if_the_files_do_it(#[case] setup: Option<&str>, #[case] exit: i32, #[case] words: &str) {
+    let repository = cluster(setup);
+    let steps = "Given Redis runs\nWhen \"CLUSTER INFO\" is sent to Redis\nThen the field \"cluster_size\" of the answer is 3";
+    add_system(&repository, "compose.yaml", steps);
+    repository.run("verify own").is(exit, &[words]);
+}
+
+#[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_job_that_gave_up_before_the_nodes_were_up_runs_again() {
+    let script = "{apiVersion: v1, kind: ConfigMap, metadata: {name: stock}, \
+        data: {start.sh: 'exec redis-server --appendonly yes --cluster-enabled yes --cluster-node-timeout 2000'}}";
+    let job = "{apiVersion: batch/v1, kind: Job, metadata: {name: join}, spec: {backoffLimit: 0, template: {spec: {restartPolicy: Never, \
+        containers: [{name: a, image: 'redis:7.0', command: [sh, -c, \
+        'redis-cli --cluster create stock-0.stock:6379 stock-1.stock:6379 stock-2.stock:6379 --cluster-yes']}]}}}}";
+    let repository = Repository::of(&[("a.yaml", &REDIS.replace("replicas: 2", "replicas: 3")), ("b.yaml", script), ("c.yaml", job)]);
+    repository.run("verify . --event container-terminated").is(0, &["warning[start-order]", "Job default/join"]);
+
+    // One file leaves its owner no choice of order.
+    repository.shell("(echo ---; cat c.yaml) >> a.yaml && rm c.yaml").passes();
+    repository.run("verify . --event container-terminated").is(1, &["error[start-order]", "keeps all 900 writes"]);
+}
