@@ -30,6 +30,8 @@ pub(crate) enum Kind {
     Caveat,
     /// A field or a limit is not enforced.
     Ignored,
+    /// A check can be read in two ways, and one was chosen.
+    Interpreted,
     Added,
     Removed,
     /// A derived variant has not yet shown that it works.

@@ -43,7 +43,13 @@ impl Qualifier {
             Kind::MoreNodes => format!("on {subject}"),
             Kind::OwnProgram => format!("with a program in place of {subject}"),
             Kind::LostFiles => format!("with {subject} reset"),
-            Kind::StandIn | Kind::OtherVersion | Kind::Invented | Kind::UnconfirmedVariant | Kind::NotAsked | Kind::Repeated => {
+            Kind::Interpreted
+            | Kind::StandIn
+            | Kind::OtherVersion
+            | Kind::Invented
+            | Kind::UnconfirmedVariant
+            | Kind::NotAsked
+            | Kind::Repeated => {
                 format!("assuming {subject}")
             }
         };

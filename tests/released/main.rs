@@ -9,6 +9,7 @@ mod fields;
 mod init;
 mod library;
 mod paths;
+mod promises;
 mod reports;
 mod shop;
 mod types;

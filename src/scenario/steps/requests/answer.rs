@@ -190,8 +190,15 @@ impl Kind {
     pub(super) fn meaning(&self) -> Meaning {
         match self {
             Self::Setting(name) => Meaning::of_setting(name),
-            _ => self.command().map_or(Meaning::UNKNOWN, |command| command.meaning()),
+            _ => self.command().map_or_else(|| self.meaning_of_output(), |command| command.meaning()),
         }
+    }
+
+    /// A script that only prints a variable has the unit of its name.
+    fn meaning_of_output(&self) -> Meaning {
+        let Self::Script(script) = self else { return Meaning::UNKNOWN };
+        let ["printenv" | "echo", word] = script.split_whitespace().collect::<Vec<_>>()[..] else { return Meaning::UNKNOWN };
+        Meaning { unit: Meaning::of_field(word.trim_matches(['"', '$', '{', '}'])).unit, ..Meaning::UNKNOWN }
     }
 
     pub(super) fn units(&self) -> Units {
@@ -229,6 +236,7 @@ impl Origin {
             gap: None,
             hidden_error: None,
             is_of_unknown_key: false,
+            is_of_removed_key: false,
             standard_error: String::new(),
             headers: Vec::new(),
             took: Duration::ZERO,
@@ -349,6 +357,8 @@ pub(in crate::scenario::steps) struct Answer {
     pub(super) hidden_error: Option<String>,
     /// It lists a key that does not exist, and that no earlier answer has shown.
     pub(super) is_of_unknown_key: bool,
+    /// It is nil or empty, for a key that the scenario has written or found before.
+    pub(super) is_of_removed_key: bool,
     /// Of a command that succeeded. It is no part of the answer.
     pub(super) standard_error: String,
     pub(super) headers: Vec<(String, String)>,

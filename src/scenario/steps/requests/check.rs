@@ -66,6 +66,7 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
         None => failure,
     })?;
     saw::keep(world, seen);
+    world.stage.assumed.extend(super::interpretation::records(&check, &exchange.answers));
     if matches!(check.subject, Subject::Answers(_)) {
         world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step, ..exchange });
     }

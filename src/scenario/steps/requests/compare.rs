@@ -2,6 +2,7 @@
 
 use super::{
     answer::{Answer, Kind},
+    buffer_limits, interpretation,
     part::{NOTHING_SEARCHED, Seen},
     search,
     truth::Truth,
@@ -17,12 +18,25 @@ const PLACEHOLDERS: [&str; 8] =
 
 /// The comparison is no denial, and not about the status.
 pub(super) fn compare(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Truth {
+    match buffer_limits::in_bytes(comparison, seen) {
+        Some((comparison, seen)) => compare_values(&comparison, &seen, answer),
+        None => compare_values(comparison, seen, answer),
+    }
+}
+
+fn compare_values(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Truth {
     let kind = &answer.origin.kind;
     match comparison {
-        _ if seen.meaning.unit == Unit::SecondsOrMilliseconds => in_both_units(comparison, seen, answer),
-        Comparison::Is(wanted) | Comparison::HasAt(wanted, _) => is(wanted, seen, kind),
+        Comparison::Is(wanted) | Comparison::HasAt(wanted, _) => match is(wanted, seen, kind) {
+            Truth::Vacuous(_) if answer.is_of_removed_key => Truth::No,
+            truth => truth,
+        },
         Comparison::Present => is_present(&seen.value, seen, kind),
-        Comparison::Range(None, Some(high)) if !high.text.starts_with('-') && may_mean_no_limit(seen, kind) => {
+        // A negative time or size stands for "never" or "unlimited".
+        Comparison::Range(..) if seen.value.text.starts_with('-') && interpretation::assumed_unit(comparison, seen).is_some() => {
+            Truth::Neither
+        }
+        Comparison::Range(None, Some(high)) if !high.text.starts_with('-') && high.text != "0" && may_mean_no_limit(seen, kind) => {
             Truth::unknown("this number may mean that there is no limit; send the plain command to Redis, or write: is between")
         }
         Comparison::Range(low, high) => is_within(low.as_ref(), high.as_ref(), &seen.value, seen),
@@ -30,19 +44,6 @@ pub(super) fn compare(comparison: &Comparison, seen: &Seen, answer: &Answer) -> 
         Comparison::Contains(text) => search::contains(text, seen, answer),
         Comparison::Matches(pattern) => search::matches(pattern, seen, answer),
         _ => Truth::unknown("this comparison is not about a value"),
-    }
-}
-
-/// A time whose name has no unit gets the verdict on which seconds and milliseconds agree.
-fn in_both_units(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Truth {
-    let [in_seconds, in_milliseconds] = [1.0, 1e-3].map(|seconds| {
-        let meaning = Meaning { unit: Unit::Time(seconds), ..seen.meaning };
-        compare(comparison, &Seen { value: seen.value.clone(), name: seen.name.clone(), meaning, ..*seen }, answer)
-    });
-    if in_seconds == in_milliseconds {
-        in_seconds
-    } else {
-        Truth::unknown("it may count seconds or milliseconds; write the number without a unit")
     }
 }
 
@@ -134,7 +135,7 @@ fn sorted(texts: impl Iterator<Item = String>) -> Vec<String> {
 fn is_same_scalar(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
     let text = &seen.value.text;
     let is_number = matches!(seen.value.shape, Shape::Number);
-    let has_units = seen.meaning.unit != Unit::Unknown || kind.document().is_some();
+    let has_units = !matches!(seen.meaning.unit, Unit::Unknown | Unit::Plain) || kind.document().is_some();
     // In quotes, "48mb" is a size only where sizes are expected, and "7.1" is not "7.10".
     let is_resource = ["cpu", "memory"].contains(&seen.name.as_str()) || text.ends_with(['i', 'm']);
     let is_quantity = has_units && (wanted.has_unit() || is_resource);

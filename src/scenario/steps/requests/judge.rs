@@ -3,6 +3,7 @@
 use super::{
     answer::{Answer, ErrorOrigin, Kind, Origin, Status},
     compare::compare,
+    interpretation::{assumed_unit, is_about_content},
     message::{expected, said, unexpected_error, violation},
     part::{Seen, select},
     saw,
@@ -146,7 +147,14 @@ impl<'a> Fit<'a> {
 
     fn said(&self, check: &Check, redactor: &Redactor) -> String {
         let special = self.seen.as_ref().and_then(|seen| seen.meaning.special(&seen.value.text));
-        said(check, self.answer, self.seen.as_ref(), redactor) + &special.map(|meaning| format!(" ({meaning})")).unwrap_or_default()
+        let unit = self.seen.as_ref().and_then(|seen| assumed_unit(&check.comparison, seen));
+        let said = said(check, self.answer, self.seen.as_ref(), redactor);
+        match (special, unit) {
+            (Some(meaning), _) => format!("{said} ({meaning})"),
+            (None, Some(_)) if self.truth == Truth::Neither => format!("{said} (a negative time or size is in no range)"),
+            (None, Some(unit)) => format!("{said} (read as {unit})"),
+            (None, None) => said,
+        }
     }
 
     fn refusal(&self, why: &str, check: &Check, redactor: &Redactor) -> Failure {
@@ -185,6 +193,7 @@ fn has_status(check: &Check, answer: &Answer) -> Truth {
             Some(code) if matches!(status, Status::Http(_)) || *wanted < 256 => (usize::try_from(code) == Ok(*wanted)).into(),
             _ => Truth::unknown("it has no such status; write: is a success, or: is an error"),
         },
+        Comparison::Error(text) if text.is_empty() && is_about_content(answer) => Truth::Yes,
         Comparison::Error(text) if status.is_error() && answer.text.contains(text) => {
             let is_vague = ["", "ERR"].contains(&text.trim()) || status == Status::Error(ErrorOrigin::Name);
             doubt.filter(|_| is_vague && !check.forbids_a_status()).map_or(Truth::Yes, Truth::unknown)
@@ -212,6 +221,13 @@ fn has_value(comparison: &Comparison, is_denied: bool, part: &Part, answer: &Ans
             (Truth::of_each(truths), all.into_iter().nth(decisive))
         }
     };
+    if *part == Part::Length
+        && truth == Truth::No
+        && !is_denied
+        && let Some(doubt) = seen.as_ref().and_then(|seen| doubt_about_length(comparison, seen, answer))
+    {
+        return (doubt, seen);
+    }
     // What was found in a part of the answer is in the whole of it.
     let is_found = truth == Truth::Yes && matches!(comparison, Comparison::Contains(_) | Comparison::Present);
     // In a list or in lines, a name means each entry.
@@ -226,6 +242,26 @@ fn has_value(comparison: &Comparison, is_denied: bool, part: &Part, answer: &Ans
         _ => truth,
     };
     (truth, seen)
+}
+
+/// A length that is exactly that of the raw reply, as `redis-cli` numbers it, need not be a fault of the manifests.
+fn doubt_about_length(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Option<Truth> {
+    let is_scan = answer.origin.kind.command()?.cursor().is_some();
+    let (wanted, counted) = match (&answer.value.shape, comparison) {
+        (_, Comparison::Is(wanted)) if is_scan => (wanted, "what the scan found, not its cursor and page"),
+        (Shape::Map(_), Comparison::Is(wanted) | Comparison::Range(Some(wanted), _)) if !is_scan => (wanted, "a name and its value as one"),
+        _ => return None,
+    };
+
+    let (_, raw) = answer.reply.as_ref()?;
+    if answer.value.text.is_empty() || wanted.text != raw.as_array()?.len().to_string() {
+        return None;
+    }
+
+    let length = &seen.value.text;
+    Some(Truth::unknown(format!(
+        "the length counts {counted}; if nothing is missing, write: the length of the answer is {length}, or count with HLEN, ZCARD or KEYS"
+    )))
 }
 
 #[cfg(test)]
@@ -257,6 +293,10 @@ mod tests {
 
     fn setting(name: &str, value: &str) -> Vec<Answer> {
         vec![origin(Kind::Setting(name.into())).setting(Some(value))]
+    }
+
+    fn buffer_limits() -> Vec<Answer> {
+        setting("client-output-buffer-limit", "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60")
     }
 
     /// Two pages, a refusal with a header, and silence.
@@ -295,6 +335,12 @@ mod tests {
     #[case(setting("maxmemory", "48000000"), "the answer is 48mb", "it is \"48000000\"; expected 48mb")]
     #[case(setting("maxmemory", "0"), "the answer is at most 1gb", "there is no limit")]
     #[case(setting("notify-keyspace-events", "xE"), "the answer is \"Ex\"", "")]
+    #[case(buffer_limits(), "the answer contains 'pubsub 32mb 8mb 60'; the answer matches '*replica 256mb *'", "")]
+    #[case(buffer_limits(), "the answer is 'replica 256mb 64mb 60'; the answer is 'pubsub 32mb 8mb 60 normal 0 0 0'", "")]
+    #[case(buffer_limits(), "the answer is 'normal 32mb 8mb 60'", "expected")]
+    #[case(buffer_limits(), "the answer contains 'pubsub 32m'", "expected")]
+    #[case(buffer_limits(), "the answer is not 'normal 0 0 0'", "expected")]
+    #[case(buffer_limits(), "the answer does not contain 'pubsub 32mb'", "expected")]
     #[case(pages(), "2 of the answers have status 200; the first answer is \"tea\"; the number of answers is 2", "")]
     #[case(pages(), "the last answer has status 429; the header \"Retry-After\" of the last answer is at least 1 minute", "")]
     #[case(pages(), "the last answer contains \"tea\"", "status 429: tea; expected a success")]

@@ -91,6 +91,7 @@ fn length(answer: &Answer, comparison: &Comparison) -> Selected {
         _ => false,
     };
     let (length, unit) = match &answer.value.shape {
+        _ if counts_name_and_value(answer, comparison) => (2, Unit::Plain),
         Shape::List(_) if answer.origin.kind.command().is_some_and(|command| command.has_envelope()) => {
             return Err(Truth::unknown("the items of this reply are not its entries; compare a field of it, or send XLEN or XRANGE"));
         }
@@ -99,9 +100,9 @@ fn length(answer: &Answer, comparison: &Comparison) -> Selected {
         {
             return Err(Truth::unknown("some of its items are nil; write: the answer is present"));
         }
-        Shape::List(items) | Shape::Set(items) => (items.len(), Unit::Unknown),
-        Shape::Map(fields) => (fields.len(), Unit::Unknown),
-        Shape::Text if answer.origin.kind.is("CLIENT|LIST CLUSTER|NODES") => (answer.text.lines().count(), Unit::Unknown),
+        Shape::List(items) | Shape::Set(items) => (items.len(), Unit::Plain),
+        Shape::Map(fields) => (fields.len(), Unit::Plain),
+        Shape::Text if answer.origin.kind.is("CLIENT|LIST CLUSTER|NODES") => (answer.text.lines().count(), Unit::Plain),
         Shape::Text if answer.origin.kind.has_cli() && !answer.origin.kind.is("CONFIG|GET GET HGET") => {
             return Err(Truth::unknown("this output may be a list or a number; send the command with: is sent to Redis"));
         }
@@ -115,6 +116,12 @@ fn length(answer: &Answer, comparison: &Comparison) -> Selected {
         Shape::Nothing | Shape::Flag | Shape::Number => return Err(Truth::unknown("a number has no length; leave out: the length of")),
     };
     Ok(vec![seen(answer, Typed::of_json(&length.into()), Meaning { unit, ..Meaning::UNKNOWN })])
+}
+
+/// Whether a length is that of the reply to `CONFIG GET`, and not that of the value in it.
+pub(super) fn counts_name_and_value(answer: &Answer, comparison: &Comparison) -> bool {
+    let is_of_one_setting = answer.reply.is_some() && answer.origin.kind.setting().is_some();
+    is_of_one_setting && matches!(comparison, Comparison::Is(wanted) if wanted.text == "2")
 }
 
 /// A field with the meaning that its name has in this answer.
@@ -172,7 +179,7 @@ fn in_document(answer: &Answer, document: &Object, name: &str, comparison: &Comp
         Ok(found) if *comparison == Comparison::Present && matches!(found.value.shape, Shape::Nothing) => {
             return Err(presence_of_null(&pointer, answer.origin.kind.units()));
         }
-        Ok(found) => return Ok(vec![of_found(answer, found)]),
+        Ok(found) => return Ok(vec![with_unit_of_variable(of_found(answer, found), document, &pointer)]),
         Err(_) if !is_pointer => return Err(Truth::unknown("write the whole JSON pointer, such as /spec/replicas")),
         Err(dead_end) => dead_end,
     };
@@ -201,6 +208,14 @@ fn in_document(answer: &Answer, document: &Object, name: &str, comparison: &Comp
         }
         is_in_schema => dead_end.presence(is_in_schema.is_some()),
     })
+}
+
+/// A variable of a container has its name beside its value.
+fn with_unit_of_variable(mut seen: Seen, document: &Object, pointer: &str) -> Seen {
+    if let Some(name) = pointer.strip_suffix("/value").and_then(|variable| document.str_at(&format!("{variable}/name"))) {
+        seen.meaning.unit = Meaning::of_field(name).unit;
+    }
+    seen
 }
 
 /// Compose declares a volume, a network or a variable by its name alone.

@@ -14,11 +14,14 @@ pub(in crate::scenario::steps) enum Units {
 /// What a number without a suffix counts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(in crate::scenario::steps) enum Unit {
+    /// Seconds if it is compared with a time, and bytes if it is compared with a size.
     Unknown,
+    /// The same, and its name suggests a time, so `5m` are minutes.
+    UnknownTime,
+    /// Neither a time nor a size: a count, a ratio or a date.
+    Plain,
     /// So many seconds.
     Time(f64),
-    /// Applications differ.
-    SecondsOrMilliseconds,
     /// So many bytes.
     Size(f64),
     Percent,
@@ -171,7 +174,7 @@ impl Value {
 
     /// The amount as Redis or Kubernetes takes it in a value with this unit. `None` unless that is a whole number.
     pub(in crate::scenario::steps) fn spelled(&self, unit: Unit, units: Units) -> Option<String> {
-        match (Quantity::of(&self.text, units, matches!(unit, Unit::Time(_)))?, unit) {
+        match (Quantity::of(&self.text, units, matches!(unit, Unit::Time(_) | Unit::UnknownTime))?, unit) {
             (Quantity::Plain(_) | Quantity::Percent(_), _) if units == Units::Kubernetes => {
                 Some(self.text.replace(' ', "").replace("percent", "%"))
             }
@@ -187,6 +190,20 @@ impl Value {
         Quantity::of(text, Units::Redis, false).is_some() || version(text).is_some()
     }
 
+    /// The unit that [`Self::compare`] assumes for a bare number: `seconds` or `bytes`.
+    pub(in crate::scenario::steps) fn assumed_unit(&self, seen: &str, unit: Unit, units: Units) -> Option<&'static str> {
+        let is_bare = split(seen).is_some_and(|(_, suffix)| suffix.is_empty());
+        if !is_bare || !matches!(unit, Unit::Unknown | Unit::UnknownTime) {
+            return None;
+        }
+
+        match Quantity::of(&self.text, units, unit == Unit::UnknownTime)? {
+            Quantity::Time(_) => Some("seconds"),
+            Quantity::Size(_) => Some("bytes"),
+            Quantity::Plain(_) | Quantity::Percent(_) => None,
+        }
+    }
+
     /// How what was seen stands to this value. The error says why the two cannot be compared, and what to write.
     pub(in crate::scenario::steps) fn compare(&self, seen: &str, unit: Unit, units: Units) -> Result<Ordering, &'static str> {
         use Quantity::{Percent, Plain, Size, Time};
@@ -199,7 +216,7 @@ impl Value {
             seen.resize(wanted.len(), 0);
             return Ok(seen.cmp(&wanted));
         }
-        let is_time = matches!(unit, Unit::Time(_)) || self.is_time() || seconds(seen).is_some();
+        let is_time = matches!(unit, Unit::Time(_) | Unit::UnknownTime) || self.is_time() || seconds(seen).is_some();
         let has_suffix = split(seen).is_some_and(|(_, suffix)| !suffix.is_empty());
         let both = Quantity::of(seen, units, is_time).zip(Quantity::of(&self.text, units, is_time)).ok_or(NO_NUMBER)?;
         let (seen, wanted) = match (both, unit) {
@@ -212,7 +229,10 @@ impl Value {
             ((Plain(seen), Time(wanted)), Unit::Time(factor)) | ((Plain(seen), Size(wanted)), Unit::Size(factor)) => {
                 (seen * factor, wanted)
             }
-            ((Plain(_), _), Unit::Unknown) => return Err("it has no known unit; write the number without a unit"),
+            ((Plain(seen), Time(wanted) | Size(wanted)), Unit::Unknown | Unit::UnknownTime) if seen >= 0.0 => (seen, wanted),
+            ((Plain(_), _), Unit::Unknown | Unit::UnknownTime | Unit::Plain) => {
+                return Err("it has no known unit; write the number without a unit");
+            }
             _ => return Err("it has another kind of unit; write the number as the answer has it"),
         };
         // Rounded, so that 100m equals 0.1.
@@ -242,6 +262,12 @@ mod tests {
     #[case("redis_version", Units::Redis, "7.10.1", "7.2", Some(Greater))]
     #[case("redis_version", Units::Redis, "7.2.4", "7.2", Some(Equal))]
     #[case("timeout", Units::Redis, "300", "5m", Some(Equal))]
+    #[case("SESSION_TTL", Units::Kubernetes, "300", "5m", Some(Equal))]
+    #[case("US_SESSION_TTL", Units::Kubernetes, "86400", "1 hour", Some(Greater))]
+    #[case("TTL_MS", Units::Kubernetes, "3600", "1 hour", Some(Less))]
+    #[case("x", Units::Redis, "3600", "1 hour", Some(Equal))]
+    #[case("x", Units::Redis, "1025", "1kb", Some(Greater))]
+    #[case("created_at", Units::Redis, "1700000000", "1 hour", None)]
     #[case("x", Units::Redis, "-1", "1 hour", None)]
     #[case("/spec/minAvailable", Units::Kubernetes, "10%", "2", None)]
     #[case("/spec/minAvailable", Units::Kubernetes, "50%", "50 percent", Some(Equal))]

@@ -159,7 +159,7 @@ impl Command {
         is_among(names, &self.name()) || is_among(names, &self.with_subcommand())
     }
 
-    fn has_option(&self, options: &str) -> bool {
+    pub(in crate::scenario::steps) fn has_option(&self, options: &str) -> bool {
         (3..self.0.len()).any(|index| is_among(options, &self.word(index)))
     }
 
@@ -260,6 +260,9 @@ impl Command {
         }
         if self.is("EXISTS TOUCH") && self.0.len() > 2 {
             return Meaning { nothing: Nothing::Below(self.0.len() - 1), ..Meaning::UNKNOWN };
+        }
+        if let ("HGET", [_, _, field]) = (self.name().as_str(), &self.words()[..]) {
+            return Meaning::of_field(field);
         }
         Meaning::of_command(&self.with_subcommand()).or_else(|| Meaning::of_command(&self.name())).unwrap_or(Meaning::UNKNOWN)
     }

@@ -39,7 +39,7 @@ const MICROSECONDS: Unit = Unit::Time(1e-6);
 const BYTES: Unit = Unit::Size(1.0);
 
 const VALUE: Meaning = Meaning { nothing: Nothing::Nil, ..Meaning::UNKNOWN };
-const COUNT: Meaning = Meaning { nothing: Nothing::Below(1), ..VALUE };
+const COUNT: Meaning = Meaning { unit: Unit::Plain, nothing: Nothing::Below(1), ..VALUE };
 const EXPIRY: Meaning =
     Meaning { nothing: Nothing::NoKey("-2"), specials: &[("-1", "the key never expires"), ("-2", NO_SUCH_KEY)], ..VALUE };
 const SETTING: Meaning = Meaning { nothing: Nothing::Never, choices: "yes no", ..VALUE };
@@ -56,14 +56,15 @@ const COMMANDS: &[(&str, Meaning)] = &[
     ("STRLEN HSTRLEN", Meaning { unit: BYTES, ..COUNT }),
     ("TTL HTTL", Meaning { unit: SECONDS, ..EXPIRY }),
     ("PTTL HPTTL", Meaning { unit: MILLISECONDS, ..EXPIRY }),
-    ("EXPIRETIME PEXPIRETIME HEXPIRETIME HPEXPIRETIME", EXPIRY),
+    ("EXPIRETIME PEXPIRETIME HEXPIRETIME HPEXPIRETIME", Meaning { unit: Unit::Plain, ..EXPIRY }),
     ("TYPE", Meaning { nothing: Nothing::NoKey("none"), choices: "none string list set zset hash stream vectorset ReJSON-RL", ..VALUE }),
     ("ROLE", Meaning { choices: ROLES, ..Meaning::UNKNOWN }),
     ("MEMORY|USAGE", Meaning { unit: BYTES, ..VALUE }),
     ("OBJECT|IDLETIME", Meaning { unit: SECONDS, ..VALUE }),
     ("GET HGET HMGET LPOS MGET OBJECT ZMSCORE ZRANK ZREVRANK ZSCORE", VALUE),
     ("SET", Meaning { nothing: Nothing::Declined, ..VALUE }),
-    ("INCR INCRBY DECR DECRBY HINCRBY LASTSAVE", Meaning { nothing: Nothing::Never, ..VALUE }),
+    ("INCR INCRBY DECR DECRBY HINCRBY", Meaning { nothing: Nothing::Never, ..VALUE }),
+    ("LASTSAVE", Meaning { unit: Unit::Plain, nothing: Nothing::Never, ..VALUE }),
 ];
 
 /// Settings, and the fields of `INFO`, `SENTINEL`, `XINFO` and `CLIENT`. A `-` also stands for `_`.
@@ -94,6 +95,7 @@ const NAMES: &[(&str, Meaning)] = &[
          tls-session-cache-timeout used-cpu-sys used-cpu-user",
         Meaning { unit: SECONDS, ..SETTING },
     ),
+    ("rdb-last-save-time", Meaning { unit: Unit::Plain, ..SETTING }),
     ("lfu-decay-time", Meaning { unit: Unit::Time(60.0), ..SWITCH }),
     (
         "aof-base-size aof-buffer-length aof-current-size aof-last-cow-size auto-aof-rewrite-min-size client-query-buffer-limit \
@@ -115,7 +117,7 @@ const NAMES: &[(&str, Meaning)] = &[
 
 /// The unit that a word in a name gives. The first row that fits counts.
 const UNIT_WORDS: &[(&str, Unit)] = &[
-    ("ratio timestamp unixtime epoch at", Unit::Unknown),
+    ("ratio timestamp unixtime epoch at", Unit::Plain),
     ("perc percent percentage", Unit::Percent),
     ("ns nanos nanoseconds", Unit::Time(1e-9)),
     ("us usec micros microseconds", MICROSECONDS),
@@ -131,11 +133,10 @@ const UNIT_WORDS: &[(&str, Unit)] = &[
 ];
 
 /// Whole names that have a unit by a standard or by custom.
-const UNIT_NAMES: &[(&str, Unit)] = &[
-    ("expires-in ratelimit-reset access-control-max-age", SECONDS),
-    ("ttl max-age retry-after", Unit::SecondsOrMilliseconds),
-    ("content-length", BYTES),
-];
+const UNIT_NAMES: &[(&str, Unit)] = &[("expires-in ratelimit-reset access-control-max-age", SECONDS), ("content-length", BYTES)];
+
+/// Words of a name that suggest a time, and no unit.
+const TIME_WORDS: &str = "after age delay duration expiry interval keepalive lag lifetime period time timeout ttl";
 
 /// Whether the name is one of these, which have spaces between them.
 pub(super) fn is_among(names: &str, name: &str) -> bool {
@@ -147,7 +148,7 @@ pub(super) fn row_of<T: Copy>(table: &[(&str, T)], name: &str) -> Option<T> {
 }
 
 impl Meaning {
-    /// Of what is in no table: only exact comparisons work.
+    /// Of what is in no table.
     pub(in crate::scenario::steps) const UNKNOWN: Self =
         Self { unit: Unit::Unknown, nothing: Nothing::Unknown, specials: &[], choices: "" };
 
@@ -166,7 +167,7 @@ impl Meaning {
         match (command, name) {
             ("CONFIG", _) => Self::of_setting(name),
             ("XINFO", "idle") => Self { unit: MILLISECONDS, ..VALUE },
-            ("XINFO", "lag") => VALUE,
+            ("XINFO", "lag") => Self { unit: Unit::Plain, ..VALUE },
             _ => Self { nothing: Nothing::Nil, ..Self::of_setting(name) },
         }
     }
@@ -203,8 +204,12 @@ fn unit_in(name: &str) -> Option<Unit> {
     let name = dashed(name);
     // `ops_per_sec` is no time.
     let words: Vec<&str> = name.split(['-', '.']).take_while(|word| *word != "per").collect();
-    let named = UNIT_WORDS.iter().find(|(names, _)| words.iter().any(|word| is_among(names, word))).map(|(_, unit)| *unit);
-    named.or_else(|| row_of(UNIT_NAMES, &name))
+    // `US_SESSION_TTL` and `MS_GRAPH_TTL` begin with no unit.
+    let has_prefix = words.len() > 1 && words[0].len() <= 2;
+    let candidates = if has_prefix { &words[1..] } else { &words[..] };
+    let named = UNIT_WORDS.iter().find(|(names, _)| candidates.iter().any(|word| is_among(names, word))).map(|(_, unit)| *unit);
+    let is_time = words.iter().any(|word| is_among(TIME_WORDS, word));
+    named.or_else(|| row_of(UNIT_NAMES, &name)).or(is_time.then_some(Unit::UnknownTime))
 }
 
 /// `ttlMs` and `TTL_MS` become `ttl-ms`. The labels of a metric are left out.
