@@ -16,6 +16,8 @@ pub(crate) enum Category {
     CacheNeed,
     /// Anyone can connect. `check` lists it first.
     OpenPort,
+    /// Any client that connects is served, despite a password. `check` lists it first too.
+    OpenLogin,
     /// Clients cannot use Redis. `check` lists it before lost data.
     Client,
     /// A fault of the Sentinels. `fix` repairs it first.

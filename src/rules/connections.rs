@@ -97,10 +97,11 @@ const ACL_USER_LOST: Rule = Rule {
     title: "An ACL user exists only in the running process",
     explanation: "`ACL SETUSER` changes only the running process. Neither the append-only file nor a snapshot holds users, and \
         replicas do not get them.",
-    fix: "Define the user in the config file. Or set `aclfile` to a file on the volume, and run `ACL SAVE` on every Redis.",
+    fix: "Define the user where each Redis reads it at its start: a line `user NAME …` with the rules of its `ACL SETUSER`. Put it \
+        into the ACL file if Redis has one, and otherwise into the config file. Keep that file in a Secret.",
     example: Some([
         "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on",
-        "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on\nredis.conf: aclfile /data/users.acl",
+        "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL SETUSER shop on\nredis.conf: user shop on >example ~* +@all",
     ]),
     ..Rule::UNKNOWN
 };

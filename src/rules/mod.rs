@@ -234,8 +234,9 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
                 _ => !observation.is_upgrade(),
             };
             if !is_known && is_due {
-                // It fails the event that shows it, and not this one.
-                Draft::new(rule, Explanation { impact: risk.impact.min(Impact::Risk), ..risk }).add_to(drafts);
+                // It fails the event that shows it, and not this one. A missing login depends on no event.
+                let impact = if rule.category == Category::OpenLogin { risk.impact } else { risk.impact.min(Impact::Risk) };
+                Draft::new(rule, Explanation { impact, ..risk }).add_to(drafts);
             }
         }
     }

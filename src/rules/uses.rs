@@ -32,7 +32,8 @@ const FREQUENT_SNAPSHOTS: u64 = 60;
 /// Sorts findings by how much they matter: by severity, then an open port, failing clients and lost data before the rest.
 pub(crate) fn priority(finding: &Finding) -> impl Ord + use<> {
     let category = category(&finding.id);
-    let topics = [category == Category::OpenPort, category == Category::Client, category.is_loss_or_eviction()];
+    let topics =
+        [matches!(category, Category::OpenPort | Category::OpenLogin), category == Category::Client, category.is_loss_or_eviction()];
     Reverse((finding.severity, finding.accepted.is_none(), topics))
 }
 

@@ -84,6 +84,9 @@ pub(crate) struct Observation {
     pub(crate) services: Vec<ServiceSample>,
     /// The applications' connections, before the event and after it.
     pub(crate) connections: Vec<Attempt>,
+    /// Before the event.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) open_logins: Vec<OpenLogin>,
     /// The end of each log, oldest container first. Includes deleted pods.
     pub(crate) logs: Vec<Log>,
     /// Kubernetes events of type `Warning`, and `Killing` events.
@@ -250,6 +253,17 @@ pub(crate) struct Election {
     pub(crate) promoted: Option<String>,
     /// The deployment at the end of the wait, with the old master still away.
     pub(crate) view: View,
+}
+
+/// A Redis that has a password, and let a client use a key without one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct OpenLogin {
+    pub(crate) workload: String,
+    pub(crate) container: String,
+    /// The ACL user that takes any password; `None` if the client did not log in.
+    pub(crate) user: Option<String>,
+    /// Otherwise only ACL users have passwords.
+    pub(crate) has_requirepass: bool,
 }
 
 /// One master's data.

@@ -95,6 +95,18 @@ fn the_client_logs_in_and_finds_that_transactions_are_not_replayed(#[case] defau
 }
 
 #[rstest]
+#[case::empty("", Some("without a password"), 1)]
+#[case::named_user("user default on >$word ~* +@all\nuser app on nopass ~app:* +@read", Some("ACL user app with any password"), 0)]
+#[case::only_a_probe("user default on >$word ~* +@all\nuser probe on nopass ~* +ping", None, 0)]
+fn a_way_past_the_password_is_reported(#[case] rules: &str, #[case] expected: Option<&str>, #[case] exit: i32) {
+    let script = format!("word=$(cat /given/word); echo \"{rules}\" >/data/users");
+    let config = format!("aclfile /data/users\nrequirepass {PASSWORD}");
+    let report = verify(&manifests(&config, &json!({"word": PASSWORD}), &script), "", &[], ("keeps", exit));
+    assert_eq!(report.contains("password-not-required"), expected.is_some(), "{report}");
+    assert!(report.contains(expected.unwrap_or_default()), "{report}");
+}
+
+#[rstest]
 #[case::renamed("rename-command SET put\nrename-command INFO about\nrename-command CONFIG settings")]
 #[case::disabled("rename-command CONFIG ''\nrename-command INFO ''\nrename-command SCAN ''")]
 fn commands_are_renamed_or_disabled(#[case] config: &str) {

@@ -189,7 +189,7 @@ pub(super) fn fault(network: &Network<'_>, login: &Login, configured: &Configure
         (None, Some(_), ..) => {
             let job =
                 network.user_makers().iter().find(|job| job.kind() == "Job" && job.namespace() == redis.server.id.workload.namespace)?;
-            let why = format!("Job {} creates its ACL user once, and Redis has no aclfile", job.name());
+            let why = format!("Job {} creates its ACL user once, and no config file defines it", job.name());
             Some(Fault { kind: FaultKind::UserLost, ..fault(&why, configured.user, Source::Written)? })
         }
         (None, None, None, Some(_)) => fault(NO_PASSWORD, None, Source::Written),

@@ -58,6 +58,7 @@ mod operator_does_not_fail_over;
 mod operator_master_label_stale;
 mod operator_restores_empty_master;
 pub(super) mod out_of_memory;
+mod password_not_required;
 mod password_outside_secret;
 mod persistence_off;
 mod pod_not_created;
@@ -229,6 +230,7 @@ pub(super) const RULES: &[Rule] = &[
     no_disruption_budget::RULE,
     budget_blocks_drain::RULE,
     exposed_without_password::RULE,
+    password_not_required::RULE,
     password_outside_secret::RULE,
     exporter_cannot_log_in::RULE,
     policy_blocks_replication::RULE,

@@ -14,6 +14,7 @@ mod info;
 mod inject;
 mod listening;
 mod logs;
+mod open_logins;
 mod operator;
 mod order;
 mod pace;
@@ -206,6 +207,7 @@ impl Run {
         let before = run.settle(&mut progress, 0, |_| true).await?;
         run.expected.masters = Some(before.view.masters().count());
         run.find_shards(&before.view).await?;
+        run.observation.get_mut().open_logins = Box::pin(open_logins::find(&run, &before.view)).await?;
         let left_out = run.left_out();
         let observation = run.observation.get_mut();
         observation.left_out = left_out;

@@ -15,7 +15,7 @@ pub(crate) struct File {
     pub(crate) content: String,
     /// Where its first line stands, less one line: line n of the content is this line plus n. The column is unknown.
     pub(crate) place: Place,
-    pub(super) from: Option<ObjectKey>,
+    pub(crate) from: Option<ObjectKey>,
 }
 
 impl File {

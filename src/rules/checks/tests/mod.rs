@@ -101,6 +101,20 @@ fn a_fault_is_an_error_or_names_its_assumption(#[case] id: &str, #[case] example
     assert_eq!(finding.text.contains(&format!("This assumes that {}", assumption.unwrap_or_default())), assumption.is_some(), "{finding}");
 }
 
+#[rstest::rstest]
+#[case("user shop on >example ~* +@all", true)]
+#[case("user default on >example nopass ~* +@all", true)]
+#[case("user default on nopass >example ~* +@all", false)]
+#[case("user default on nopass ~* +ping", false)]
+#[case("user default off", false)]
+#[case("", true)]
+#[case("ENC[data]", false)]
+fn an_acl_file_overrides_the_password(#[case] users: &str, #[case] is_open: bool) {
+    let mut set = set("redis.conf: |\n  requirepass example\n  aclfile /conf/users.acl");
+    set.objects[3].json["data"]["users.acl"] = json!(users);
+    assert_eq!(findings(&set).iter().any(|finding| finding.id == "password-not-required"), is_open);
+}
+
 fn repaired(yaml: &str, set: &ManifestSet, finding: &crate::verdicts::finding::Finding) -> String {
     Edit::apply(yaml, &repairs::edits(set, &Usage::default(), finding).expect("a repair")).expect("edits that fit")
 }

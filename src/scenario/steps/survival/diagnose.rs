@@ -49,6 +49,13 @@ impl World {
             let addresses = values::addresses(plan, observation, symptoms);
             Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
         }
+
+        // A missing login fails an event, but no step about data or recovery.
+        if self.stage.case.tagged_event().is_none() {
+            for finding in diagnosis.findings.iter_mut().filter(|finding| rules::category(&finding.id) == rules::Category::OpenLogin) {
+                finding.severity = Severity::Warning;
+            }
+        }
         diagnosis
     }
 }
