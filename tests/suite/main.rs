@@ -43,6 +43,7 @@ mod survival;
 mod traffic;
 mod twins;
 mod unproven;
+mod variant_advice;
 mod vocabulary;
 mod waits;
 mod workers;

@@ -10,7 +10,7 @@ pub(super) const RULE: Rule = Rule {
     title: "A replica follows the old master after a failover",
     explanation: "A pod with a fixed `replicaof` follows the first master after a failover too. Sentinels learn only of the current \
         master's own replicas, so they can neither correct nor promote it.",
-    fix: "At each start, follow the current master: ask the Sentinels for it.",
+    fix: start_script::ADVICE,
     confirm,
     repair: Some(start_script::follow_sentinels),
     ..Rule::UNKNOWN

@@ -14,7 +14,7 @@ pub(super) const RULE: Rule = Rule {
     id: "second-master",
     title: "A replicated Redis can end up with a second master",
     explanation: "A pod that always starts as master does so after a failover too. Clients then write to two data sets.",
-    fix: "At each start, follow the current master: ask the Sentinels for it. The Redis that becomes a replica loses its data.",
+    fix: start_script::ADVICE,
     confirm,
     predict,
     example: Some([
@@ -39,7 +39,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let when = if matches!(context.symptom.kind, SymptomKind::Unhealthy(_)) { "run from the start" } else { "remain after the event" };
     let server = context.facts.server_of(extra);
     let why = format!("{count} masters {when} ({}): {} follows no other Redis, so the data is split", pods.join(", "), extra.pod);
-    Some(Explanation::new(server, why).at(context.facts.mention(server, &["replicaof", "slaveof"])).roles(view).endangers_data())
+    let fix = format!("{} The Redis that becomes a replica loses its data.", RULE.fix);
+    Some(Explanation::new(server, why).fix(fix).at(context.facts.mention(server, &["replicaof", "slaveof"])).roles(view).endangers_data())
 }
 
 /// A run may miss the fault, for example with only two pods.

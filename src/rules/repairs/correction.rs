@@ -95,7 +95,9 @@ fn is_plain(text: &str) -> bool {
 fn setting_sentence(facts: &Facts<'_>, name: &str, value: &str) -> Option<String> {
     Some(if name == "quorum" {
         let sentinels: u64 = facts.sentinels().iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
-        let quorum = value.parse::<u64>().ok().filter(|quorum| (1..=sentinels).contains(quorum))?;
+        // A quorum of all Sentinels is lost with the first of them.
+        let highest = if sentinels >= 3 { sentinels - 1 } else { sentinels };
+        let quorum = value.parse::<u64>().ok().filter(|quorum| (1..=highest).contains(quorum))?;
         format!("Set the quorum, the last number of `sentinel monitor`, to {quorum}.")
     } else if OF_A_MASTER.contains(&name) {
         let master = server_of(facts, name)?.config.sentinel_option("monitor")?.values.get(1)?;
@@ -197,6 +199,11 @@ spec:
     #[case::another_object(field("/metadata/name", json!("other")))]
     fn an_edit_that_is_useless_or_harmful_is_not_advised(#[case] correction: Correction) {
         assert_eq!(advice(MANIFESTS, correction), None);
+    }
+
+    #[test]
+    fn a_quorum_of_all_sentinels_is_not_advised() {
+        assert_eq!(advice(&MANIFESTS.replace("6379 3", "6379 2"), setting("quorum", "3")), None);
     }
 
     #[test]

@@ -7,18 +7,20 @@
 //! [`super::traits`]: `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no earlier change does.
 
 use crate::{
-    manifest::{Index, Place, Roles, compose::in_compose_words, roles::Redis},
+    manifest::{Index, ManifestSet, Place, Roles, compose::in_compose_words, normal, roles::Redis},
     rules::{self, Facts},
     scenario::{
         case::Case,
         steps::{
-            BoundStep, Circumstance, Failure, World,
+            BoundStep, Circumstance, Failure, Step, World,
             phrase::{Change, doc_comment, split},
             traits::{Seen, Traits},
         },
     },
+    survival::run::peers,
     verdicts::finding::{Correction, Finding, Fix},
 };
+use std::collections::BTreeSet;
 
 const OTHERWISE: &str = "otherwise";
 
@@ -89,9 +91,66 @@ async fn advise_corrections(world: &World, asked: &Fix, place: Option<&Place>) -
     let usage = stage.usage(stage.applications().ok()?.as_ref(), redis);
     let index = Index::of(&set);
     let facts = Facts::new(&index, &roles, redis, &usage);
+
+    let own = stage.case.subject.manifests().await.ok()?;
+    let edits_own_file = place.is_none_or(|place| has_file_of(&own, place));
+    if edits_own_file
+        && let Some((value, number)) = asked.corrections.iter().find_map(value_for_pod_count)
+        && let Some((written, tested)) = changed_pod_count(world, &own, &facts).await.ok()?
+    {
+        // A value that needs every pod is harmful at that size too.
+        if number.is_none_or(|number| !(1..tested).contains(&number)) {
+            return None;
+        }
+        let text = format!("Use {value} only with `replicas: {tested}`, and change both together. These files have `replicas: {written}`.");
+        return Some((Fix::advice(text, true), None));
+    }
+
     let releases = stage.case.subject.releases();
-    let (fix, place) = rules::advise_corrections(&facts, asked, place.cloned(), releases, stage.evidence().redactor()).await?;
+    let (mut fix, place) = rules::advise_corrections(&facts, asked, place.cloned(), releases, stage.evidence().redactor()).await?;
+    if edits_own_file && let Some(name) = &stage.overlay {
+        fix.text = format!("{} The variant {name} shares this file: if only the variant needs the change, make it there.", fix.text);
+    }
     Some((Fix { corrected_redis: Some(redis.server.id.workload.to_string()), ..fix }, place))
+}
+
+fn has_file_of(set: &ManifestSet, place: &Place) -> bool {
+    let wanted = normal(&place.file);
+    let files: BTreeSet<_> = set.objects.iter().flat_map(|object| object.places.values()).map(|own| &own.file).collect();
+    files.into_iter().any(|file| normal(file) == wanted)
+}
+
+/// The value of a correction in words and as a number, if it is right only for one number of pods.
+fn value_for_pod_count(correction: &Correction) -> Option<(String, Option<u64>)> {
+    match correction {
+        Correction::Setting { name, value } if name == "quorum" => Some((format!("a quorum of {value}"), value.parse().ok())),
+        Correction::Setting { name, value } if name == "min-replicas-to-write" => Some((format!("`{name} {value}`"), value.parse().ok())),
+        Correction::Field { pointer, value: Some(value), .. }
+            if ["/spec/minAvailable", "/spec/maxUnavailable"].contains(&pointer.as_str()) =>
+        {
+            Some((format!("`{}: {value}`", pointer.trim_start_matches("/spec/")), value.as_u64()))
+        }
+        _ => None,
+    }
+}
+
+/// The `replicas` of a server in the system's own manifests and in this scenario, if a variant or a procedure has scaled it.
+async fn changed_pod_count(world: &World, own: &ManifestSet, tested: &Facts<'_>) -> Step<Option<(u64, u64)>> {
+    let roles = Roles::of(own);
+    let peers = peers(tested.roles, tested.redis);
+    for server in roles.servers().filter(|server| peers.iter().any(|(peer, _)| peer.id.workload == server.id.workload)) {
+        let key = &server.id.workload;
+        let workload = match &world.engine.run {
+            Some(run) => run.deployment.target.get(key).await?,
+            None => tested.set.get(key).map(|object| object.json.clone()),
+        };
+        // A fault may have scaled it to 0.
+        let replicas = workload.and_then(|workload| workload["spec"]["replicas"].as_u64()).filter(|replicas| *replicas > 0);
+        if let Some(counts) = server.replicas.zip(replicas).filter(|(written, tested)| written != tested) {
+            return Ok(Some(counts));
+        }
+    }
+    Ok(None)
 }
 
 /// The Redis that has the wrong value, preferably the one under test.
@@ -124,7 +183,6 @@ fn fix_of_step(step: &BoundStep) -> Vec<Change> {
 mod tests {
     use super::*;
     use crate::{
-        manifest::{ManifestSet, Roles},
         plan::spec::Document,
         scenario::steps::{phrase::phrases, stage::workload::Redis},
     };

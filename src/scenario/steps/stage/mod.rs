@@ -62,6 +62,8 @@ pub(crate) struct Stage {
     stand_ins: stand_ins::StandIns,
     /// The set with its stand-ins, before any step changed it.
     as_read: Option<Arc<ManifestSet>>,
+    /// The name of the user's variant that the set is from.
+    pub(in crate::scenario::steps) overlay: Option<String>,
     /// The roles of its containers, found at the first use.
     roles: OnceCell<Arc<Roles>>,
     /// Those of the whole manifests, if the set holds only what Redis needs.
@@ -98,6 +100,7 @@ impl Stage {
             set: None,
             stand_ins: stand_ins::StandIns::default(),
             as_read: None,
+            overlay: None,
             roles: OnceCell::new(),
             applications: None,
             stated_use: None,

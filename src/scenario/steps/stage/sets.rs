@@ -79,11 +79,13 @@ impl Stage {
             name = other;
         }
         let subject = Arc::clone(&self.case.subject);
+        self.overlay = None;
         if name == "." {
             return subject.manifests().await.map_err(|error| Failure::from(error.as_ref()));
         }
         match subject.variant(name).await {
             Variant::Overlay(path, set) => {
+                self.overlay = Some(name.to_owned());
                 self.evidence().timeline("variant", json!({ "name": name, "overlay": path }));
                 if subject.parts.variants.contains_key(name) {
                     subject.teach_secrets(self.evidence().redactor());
