@@ -10,6 +10,7 @@ mod quoted;
 mod steps;
 mod syntax;
 mod value;
+mod webhooks;
 
 use base64::{Engine as _, engine::general_purpose as alphabets};
 use forms::Forms;
@@ -85,7 +86,7 @@ impl Redactor {
     }
 
     /// Learns what Secrets hold, the passwords in any field of any object, and which words the objects use. One object may say that a value
-    /// of another is a password. Addresses without a password in them are not secret, whatever holds them.
+    /// of another is a password. Addresses without a password or a token in them are not secret, whatever holds them.
     pub fn objects<'v>(&self, objects: impl IntoIterator<Item = &'v Value>) {
         let objects: Vec<&Value> = objects.into_iter().collect();
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
@@ -238,7 +239,7 @@ fn secrets_in(value: &[u8]) -> Vec<Vec<u8>> {
     let Ok(text) = std::str::from_utf8(value) else { return vec![value.to_vec()] };
     let text = text.trim();
     if let Some((_, rest)) = text.split_once("://").filter(|_| !text.contains(char::is_whitespace)) {
-        let Some((user, _)) = rest.rsplit_once('@') else { return Vec::new() };
+        let Some((user, _)) = rest.rsplit_once('@') else { return webhooks::tokens(rest).into_iter().map(Vec::from).collect() };
         let password = user.split_once(':').map_or(user, |(_, password)| password);
         return vec![text.as_bytes().to_vec(), password.as_bytes().to_vec()];
     }

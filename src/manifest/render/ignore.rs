@@ -47,9 +47,14 @@ pub(super) fn gitignores(file: &Path, root: &Root) -> Vec<PathBuf> {
     folders.iter().rev().map(|folder| folder.join(".gitignore")).filter(|list| list.is_file()).collect()
 }
 
-/// Whether a file that `folder` needs is missing because git ignores it. Git cannot be asked in the copies of `gate` and `fix`.
+/// Whether a file that `folder` needs is missing because git ignores it.
 pub(super) fn is_left_out(folder: &Path, file: &Path, root: &Root) -> bool {
-    let Some((_, whole)) = Some(file).filter(|file| !file.under(root).exists()).and_then(|file| located(file, root)) else { return false };
+    !file.under(root).exists() && is_ignored(folder, file, root)
+}
+
+/// Whether git ignores a file, and not the `folder` that needs it. Git cannot be asked in the copies of `gate` and `fix`.
+pub(super) fn is_ignored(folder: &Path, file: &Path, root: &Root) -> bool {
+    let Some((_, whole)) = located(file, root) else { return false };
     let (lists, mut ignore, folder) = (gitignores(file, root), Ignore::default(), root.real(folder));
     ignore.ignores(&lists, &whole, root) && !ignore.ignores(&lists, &folder, root) || git::ignores(&folder, &whole)
 }

@@ -6,6 +6,7 @@ mod duplicate_secret;
 pub(super) mod helm;
 pub(super) mod hosts;
 mod ignore;
+mod ignored_env;
 pub(crate) mod inputs;
 pub(super) mod kustomization;
 pub(super) mod kustomize;

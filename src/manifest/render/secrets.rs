@@ -30,6 +30,9 @@ impl ManifestSet {
         let values = charts.filter_map(|chart| yaml::embedded(&files::read_text(&chart.join("values.yaml"), root).ok()?));
         let inputs: Vec<Value> = values.chain(self.compose_inputs(root)).collect();
         redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
+        for value in super::ignored_env::private_values(self, root) {
+            redactor.secret(value.as_bytes());
+        }
         self.teach_names(redactor);
     }
 

@@ -59,6 +59,16 @@ fn verify_writes_no_password(#[case] command: &str, #[case] exit: i32) {
 }
 
 #[test]
+fn verify_writes_no_webhook_and_no_value_of_an_ignored_env_file() {
+    let prepare = r#"mkdir own; echo '*.env' >own/.gitignore
+        echo 'LICENCE=planted-in-the-service' >own/redis.env
+        echo 'ACCOUNT=planted-in-the-project' >own/.env
+        echo 'services: {redis: {image: "redis:7-alpine", restart: always, env_file: redis.env,
+          environment: {OWNER: $ACCOUNT, ALERTS: "https://hooks.example/planted"}}}' >own/compose.yaml"#;
+    run_without_leaks(prepare, "verify own --event container-killed", FORMATS, 0);
+}
+
+#[test]
 fn a_line_that_redis_refuses_is_shown_without_its_password() {
     let report = run_without_leaks(BREAK, "verify k8s --event container-killed", FORMATS, 1);
     assert!(report.contains(REDACTED) && report.contains("surplus"), "{report}");

@@ -5,6 +5,7 @@ use super::{
     names::{CREDENTIALS, Confidence, confidence, usual_words},
     syntax::{Candidate, candidates},
     value::{defaults, is_literal, looks_generated},
+    webhooks,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use regex::Regex;
@@ -29,7 +30,7 @@ pub(super) struct Search {
     candidates: Vec<Candidate>,
     /// Most fields of a set repeat: each name with each text is searched once.
     searched: HashMap<String, HashSet<String>>,
-    /// Values of Secrets, which are secret whatever they look like.
+    /// Values of Secrets and addresses of webhooks, which are secret whatever they look like.
     pub(super) of_secrets: Vec<Vec<u8>>,
 }
 
@@ -98,6 +99,9 @@ impl Search {
             && let Ok(json) = serde_json::from_str(text)
         {
             return self.value(name, &json);
+        }
+        if text.contains("://") {
+            self.of_secrets.extend(webhooks::secrets(name, text).into_iter().map(Vec::from));
         }
         if !text.trim().contains('\n') {
             self.add(name, text.trim());

@@ -103,6 +103,11 @@ impl Object {
         self.places.contains_key(&format!("{INCOMPLETE}/{variable}"))
     }
 
+    /// The files of its `env_file`.
+    pub(in crate::manifest) fn own_env_files(&self) -> impl Iterator<Item = &std::path::Path> {
+        (0..).map_while(|index: usize| self.places.get(&format!("{OWN_ENV_FILES}/{index}"))).map(|place| place.file.as_path())
+    }
+
     /// Its env files, if the variable is from one of them.
     pub(in crate::manifest) fn env_files_of(&self, variable: &str) -> Vec<String> {
         let files = (0..).map_while(|index: usize| self.places.get(&format!("{OWN_ENV_FILES}/{index}")));

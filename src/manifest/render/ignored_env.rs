@@ -1,0 +1,84 @@
+//! Finds the values of env files that git ignores. Their owner keeps them out of the repository, so they stay out of the evidence.
+
+use super::ignore::is_ignored;
+use crate::{
+    base::{
+        products::mentions_redis,
+        redact::looks_random,
+        root::{Root, Under as _},
+    },
+    manifest::{ManifestSet, Object, object::files},
+};
+use std::{collections::BTreeMap, path::Path};
+
+/// Most shorter values are ports, names and switches, which reports need.
+const LONG: usize = 16;
+
+pub(super) fn private_values(set: &ManifestSet, root: &Root) -> Vec<String> {
+    let mut readers = BTreeMap::new();
+    for object in &set.objects {
+        readers.extend(env_files(object).into_iter().map(|file| (file, &object.place.file)));
+    }
+
+    let mut values = Vec::new();
+    for (file, reader) in readers.into_iter().filter(|(file, _)| file.under(root).is_file()) {
+        // A file that cannot be read gave the set no value.
+        let text = files::read_text(file, root).unwrap_or_default();
+        let private: Vec<&str> = text.lines().flat_map(private_parts).collect();
+        if !private.is_empty() && is_ignored(&reader.with_file_name("."), file, root) {
+            values.extend(private.into_iter().map(str::to_owned));
+        }
+    }
+    values
+}
+
+/// Those of a Compose service, or of a `configMapGenerator`.
+fn env_files(object: &Object) -> Vec<&Path> {
+    if object.kind() != "ConfigMap" {
+        return object.env_files().chain(object.own_env_files()).collect();
+    }
+    let sources = object.places.values().map(|place| place.file.as_path());
+    sources.filter(|file| *file != object.place.file.as_path() && !files::is_manifest_name(file)).collect()
+}
+
+/// Readers differ in how they treat quotes, escapes and variables. The text between those is the same for all.
+fn private_parts(line: &str) -> Vec<&str> {
+    let line = line.trim().trim_start_matches("export ");
+    let Some((name, value)) = line.split_once(['=', ':']) else { return Vec::new() };
+    if name.trim_end().contains([' ', '#']) || name.starts_with("COMPOSE_") {
+        return Vec::new();
+    }
+
+    let parts = value.split(" #").flat_map(|part| part.split(['"', '\'', '\\', '$', '}'])).map(str::trim);
+    parts.filter(|part| is_private(name, part)).collect()
+}
+
+/// Findings quote hosts, paths, options and the URLs of Redis. The passwords in those are found by their syntax.
+fn is_private(name: &str, value: &str) -> bool {
+    if let Some((scheme, rest)) = value.split_once("://") {
+        let has_path_or_login = rest.trim_end_matches('/').contains(['/', '?', '@']);
+        return !mentions_redis(scheme) && (has_path_or_login || looks_random(rest));
+    }
+
+    let is_host = ["HOST", "ADDR", "SENTINEL", "NODES"].iter().any(|word| name.to_uppercase().contains(word));
+    let is_quoted_by_findings = is_host || value.starts_with(['{', '.', '/']) || value.starts_with("--") || mentions_redis(value);
+    looks_random(value) || value.len() >= LONG && !is_quoted_by_findings
+}
+
+#[cfg(test)]
+mod tests {
+    #[rstest::rstest]
+    #[case("LICENCE=made-up-for-this-test # ours", &["made-up-for-this-test"])]
+    #[case("export PIN = 'madeUp77x'", &["madeUp77x"])]
+    #[case("PING=\"${MONITORING_ADDRESS}/ping/madeUp77x\"", &["/ping/madeUp77x"])]
+    #[case("REDIS_PING=https://up.example/redis/abc", &["https://up.example/redis/abc"])]
+    #[case("CACHE_HOST=sessions.internal.shop", &[])]
+    #[case("POLICY=allkeys-lru", &[])]
+    #[case("API=http://checkout:8080/", &[])]
+    #[case("BROKER=redis://jobs.shop:6379/1", &[])]
+    #[case("REDIS_ARGS=--appendonly yes --save 60 1", &[])]
+    #[case("# see: the page of the team", &[])]
+    fn long_and_random_values_are_private(#[case] line: &str, #[case] expected: &[&str]) {
+        assert_eq!(super::private_parts(line), expected);
+    }
+}
