@@ -129,7 +129,7 @@ fn workloads<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option
 }
 
 fn reason<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let reason = Some(String::deserialize(deserializer)?).filter(|reason| !reason.trim().is_empty());
+    let reason = Option::<String>::deserialize(deserializer)?.filter(|reason| !reason.trim().is_empty());
     reason.ok_or_else(|| serde::de::Error::custom("`reason` is empty"))
 }
 
@@ -359,6 +359,9 @@ fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
             Some(at) => format!("{}:{}:{}", path.display(), at.line(), at.column()),
             None => path.display().to_string(),
         };
+        if matches!(error.without_snippet(), serde_saphyr::Error::NullIntoString { .. }) {
+            return ConfigError::Invalid { place, problem: "a value is missing".into() };
+        }
         // The parser's own picture of the place would say it a second time.
         let words = error.without_snippet().to_string();
         let problem = words.lines().next().unwrap_or_default();
@@ -412,6 +415,8 @@ mod tests {
     #[case::unknown_placeholder("mcp:\n  minio:\n    environment:\n      A: '{hots}'\n", "c.yaml:", "unknown placeholder {hots}")]
     #[case::unquoted_placeholder("mcp:\n  minio:\n    environment:\n      A: {host}\n", "c.yaml:", "needs quotes")]
     #[case::no_time("limits:\n  k8s:\n    max-outage: soon\n", "c.yaml", "such as 15s")]
+    #[case::null_reason("accept:\n- finding: a\n  reason:\n", "c.yaml", "`reason` is empty")]
+    #[case::null_text("accept:\n- finding:\n  reason: a\n", "c.yaml", "a value is missing")]
     #[case::no_reason("accept:\n- {finding: a, reason: ' '}\n", "c.yaml", "`reason` is empty")]
     #[case::unknown_later_key("run-applications: true\nimage: {}\n", "c.yaml:2:1", "image")]
     #[case::no_workloads("uses:\nrun-applications: {a: b}\n", "c.yaml:2:", "true, false or a list")]

@@ -167,7 +167,12 @@ pub(super) fn drafts(facts: &Facts<'_>, observation: Option<&Observation>) -> Ve
         draft.finding.events = Vec::from_iter(observation.event);
         Some(draft)
     };
-    let current = facts.usage.connections.iter().enumerate().filter(|(_, connection)| connection.outdated.is_none());
+    let current = facts
+        .usage
+        .connections
+        .iter()
+        .enumerate()
+        .filter(|(_, connection)| connection.outdated.is_none() && !has_unreadable_port(facts, connection));
     let advised = |(index, connection): (usize, &Connection)| {
         let mut draft = finding((index, connection))?;
         if let (Some(text), Some(fix)) = (exact_fix(facts, connection, &draft), &mut draft.finding.fix) {
@@ -177,6 +182,13 @@ pub(super) fn drafts(facts: &Facts<'_>, observation: Option<&Observation>) -> Ve
     };
     let undecided = current.clone().filter_map(|(_, connection)| left_to_plugin(connection, observation));
     current.filter_map(advised).chain(undecided).collect()
+}
+
+/// Whether its port may only seem wrong, because the API server cannot read the Service of Redis. That is an error of its own.
+fn has_unreadable_port(facts: &Facts<'_>, connection: &Connection) -> bool {
+    let (Some(fault), Some(dial)) = (&connection.fault, &connection.dial) else { return false };
+    let is_about_port_of_redis = fault.kind == FaultKind::Port && dial.server == facts.redis.server.id.workload;
+    is_about_port_of_redis && facts.set.get(&dial.service).is_some_and(|service| !service.misfits().is_empty())
 }
 
 /// A run says nothing about such a connection: its client passes the policies.

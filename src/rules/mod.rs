@@ -55,7 +55,7 @@ pub(crate) use repairs::{
     Reader, Shift, advise_corrections, advise_values, concerned, guard, is_of_sentinel, new_findings, repair, repaired, try_advice,
 };
 pub(crate) use stand_ins::{Lack, StandIn};
-pub(crate) use start::{repaired_build, repaired_in_copy};
+pub(crate) use start::{refused_service, repaired_build, repaired_in_copy};
 pub(crate) use uses::{fold_losses, priority, tolerates_loss};
 pub(crate) use workers::of_worker;
 

@@ -1,7 +1,7 @@
 //! The manifests cannot be read or applied.
 
 use crate::{
-    manifest::{BuildRepair, Container, Edit, Object, Refusal, Source, Workload, json::every_text},
+    manifest::{BuildRepair, Container, Edit, Index, Object, ObjectKey, Refusal, Source, Workload, json::every_text, leads_to},
     rules::{Category, Facts, Rule, explanation::Explanation},
     verdicts::{
         finding::{Finding, Fix},
@@ -39,9 +39,23 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     every_text(&workload.json["spec"], &mut names);
     let used =
         names.into_iter().collect::<BTreeSet<_>>().into_iter().filter_map(|name| facts.set.named("Secret", workload.namespace(), name));
-    let (object, refusal) = [workload].into_iter().chain(used).find_map(|object| Some((object, object.refusals().into_iter().next()?)))?;
-    let what = if object.kind() == "Secret" { object.key().to_string() } else { "it".into() };
+    let mut objects = [workload].into_iter().chain(used).chain(services(facts.set, workload));
+    let (object, refusal) = objects.find_map(|object| Some((object, object.refusals().into_iter().next()?)))?;
+    let what = if object.kind() == workload.kind() { "it".into() } else { object.key().to_string() };
     Some(facts.warn(format!("the API server refuses {what}: {}", refusal.reason)).at(refusal.place).fails(Source::Written))
+}
+
+/// The Services that select its pods. Those of a Compose service are in no file.
+fn services<'s>(set: &'s Index<'s>, object: &'s Object) -> Vec<&'s Object> {
+    let Some(workload) = Workload::of(object).filter(|_| !object.is_of_compose()) else { return Vec::new() };
+    set.selectors("Service", &workload).filter(|service| leads_to(service, &workload)).collect()
+}
+
+/// The error for a refused object, if it is a Service of this workload that any cluster would refuse.
+pub(crate) fn refused_service(set: &Index<'_>, workload: &ObjectKey, refused: &ObjectKey) -> Option<Finding> {
+    let service = services(set, set.get(workload)?).into_iter().find(|service| service.key() == *refused)?;
+    let Refusal { place, reason, .. } = service.refusals().into_iter().next()?;
+    Some(super::failed_start(workload.to_string(), format!("The API server refuses {refused}: {reason}."), Some(place)))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

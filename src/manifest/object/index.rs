@@ -103,11 +103,7 @@ impl<'s> Index<'s> {
     }
 
     /// The objects of a kind that have the workload among their [`Self::candidates`].
-    pub(in crate::manifest) fn selectors<'i>(
-        &'i self,
-        kind: &'i str,
-        workload: &Workload<'i>,
-    ) -> impl Iterator<Item = &'i Object> + use<'i> {
+    pub(crate) fn selectors<'i>(&'i self, kind: &'i str, workload: &Workload<'i>) -> impl Iterator<Item = &'i Object> + use<'i> {
         let all: &[&Object] = self.selectors.get(&workload.object.borrowed_key()).map_or(&[], Vec::as_slice);
         all.iter().copied().filter(move |object| object.kind() == kind)
     }

@@ -1,7 +1,7 @@
 //! No Service leads to Redis.
 
 use crate::{
-    manifest::{LooseEnd, Source, applications::FaultKind},
+    manifest::{LooseEnd, Source, applications::FaultKind, leads_to},
     rules::{Category, Facts, Rule, explanation::Explanation},
 };
 
@@ -26,6 +26,8 @@ fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
     }
     let port = facts.redis.server.entrance().0;
     let explanation = match meant {
+        // That is an error of its own.
+        Some(service) if !service.refusals().is_empty() && leads_to(service, &facts.workload(&facts.redis.server)?) => return None,
         Some(service) => facts
             .warn(format!("nothing can reach Redis: Service {} does not lead to port {port} of its pod", service.name()))
             .at(service.place_of("/spec/selector"))

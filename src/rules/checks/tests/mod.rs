@@ -115,6 +115,14 @@ fn an_acl_file_overrides_the_password(#[case] users: &str, #[case] is_open: bool
     assert_eq!(findings(&set).iter().any(|finding| finding.id == "password-not-required"), is_open);
 }
 
+#[rstest::rstest]
+fn a_port_in_quotes_is_one_error(#[values("", "application: {REDIS_URL: 'redis://redis:6379'}")] client: &str
+) {
+    let all = findings(&set(&format!("service: {{ports: [{{port: '6379'}}]}}\n{client}")));
+    let has = |id: &str| all.iter().any(|finding| finding.id == id);
+    assert!(has("manifests-do-not-start") && !has("redis-unreachable") && !has("client-wrong-port"), "{all:?}");
+}
+
 fn repaired(yaml: &str, set: &ManifestSet, finding: &crate::verdicts::finding::Finding) -> String {
     Edit::apply(yaml, &repairs::edits(set, &Usage::default(), finding).expect("a repair")).expect("edits that fit")
 }

@@ -138,7 +138,11 @@ pub(in crate::scenario::steps) async fn observed_findings(world: &mut World) -> 
 /// Completes the observation and judges it. Fails with the worst findings.
 pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> Step {
     let (observation, checked) = finish(world, run).await?;
-    let rules::Diagnosis { findings, causes, race } = world.diagnose(&run.plan, &observation, &checked.symptoms).await;
+    let rules::Diagnosis { mut findings, causes, race } = world.diagnose(&run.plan, &observation, &checked.symptoms).await;
+    // The test client can do without a Service, and an application cannot.
+    for refusal in &world.stage.refused {
+        findings.extend(rules::refused_service(&Index::of(&run.plan.set), &run.plan.redis.server.id.workload, &refusal.key));
+    }
     let worst = findings.iter().map(|finding| finding.severity).max().unwrap_or(Severity::Warning);
     let decisive = || findings.iter().filter(|finding| finding.severity == worst);
     let seen = checked.symptoms.iter().find(|symptom| symptom.severity == worst).map(|symptom| symptom.text.as_str());
@@ -245,8 +249,9 @@ fn lacks_files(outcome: &Outcome) -> Option<Failure> {
 /// Moves an error to the refused object that it misses. What is written twice in its file becomes its evidence.
 fn blame_remarks(error: &mut Finding, refused: &[Refusal], remarks: &[String]) {
     let is_unexplained = rules::is_unexplained(error);
-    let is_missed = |Refusal { key, .. }: &&Refusal| {
-        is_unexplained || error.text.to_lowercase().contains(&format!("{} \"{}\"", key.kind.to_lowercase(), key.name))
+    let is_missed = |Refusal { key, place, .. }: &&Refusal| {
+        let is_named = error.text.to_lowercase().contains(&format!("{} \"{}\"", key.kind.to_lowercase(), key.name));
+        is_unexplained || is_named && error.place.as_ref() != Some(place)
     };
     if let Some(Refusal { key, place, reason }) = refused.iter().find(is_missed) {
         error.evidence.insert(0, std::mem::replace(&mut error.text, format!("The API server refuses {key}: {reason}")));
