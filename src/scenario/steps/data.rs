@@ -373,6 +373,7 @@ fn qualify_unless_writes_met_a_fault(world: &mut World) {
     }
     let first_write = world.data.written.first().map_or(0, |(step, _)| *step);
     milder::qualify_unless_redis_was_hit(world, first_write);
+    milder::qualify_late_deletion(world);
 }
 
 /// Only the writes from before `fault` count.

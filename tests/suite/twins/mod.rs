@@ -1,12 +1,11 @@
 //! Each check of table.txt runs against a real Redis in two states: one in which its English is true, and one in which it is false.
 
+mod deployments;
 mod faults;
 
 use redis_conformance::Deployment;
 use rstest::rstest;
 use std::fs;
-
-mod deployments;
 
 const TYPES: [&str; 8] = ["nothing", "flag", "number", "text", "list", "map", "page", "error"];
 const USUAL_COMMANDS: &str = "ACL BLPOP CLIENT CLUSTER CONFIG DBSIZE DEL EVAL EXISTS EXPIRE FLUSHALL GET HGET HGETALL INCR INFO KEYS \

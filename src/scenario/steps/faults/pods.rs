@@ -60,6 +60,10 @@ impl PodWatch {
         self.0.is_empty()
     }
 
+    pub(super) fn watches(&self, workload: &ObjectKey) -> bool {
+        self.0.contains_key(workload)
+    }
+
     /// Returns all pods.
     pub(super) async fn poll(&mut self, target: &dyn Target) -> Step<Vec<Value>> {
         let pods = target.list("Pod", None).await?;

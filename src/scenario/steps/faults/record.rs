@@ -73,6 +73,8 @@ pub(crate) struct Timeline {
     recorded: usize,
     /// The applications that are stopped, each with the replicas that it had.
     pub(in crate::scenario::steps) stopped: BTreeMap<ObjectKey, u64>,
+    /// The step of the last request to each workload.
+    pub(in crate::scenario::steps) last_requests: BTreeMap<ObjectKey, usize>,
     /// Why the rollout of the last operation does not finish.
     pub(super) stuck_rollout: Option<String>,
 }
@@ -102,6 +104,20 @@ impl Timeline {
     /// Whether a fault of this step or a later one has hit Redis.
     pub(in crate::scenario::steps) fn has_hit_redis_since(&self, step: usize) -> bool {
         self.records.range(step..).any(|(_, record)| record.on_redis == Impact::Hit)
+    }
+
+    /// The workloads that answered from their old processes after an operation that restarted something else.
+    pub(super) fn spared_receivers(&self) -> Vec<ObjectKey> {
+        let mut spared = Vec::new();
+        for (key, step) in &self.last_requests {
+            let earlier: Vec<&FaultRecord> = self.records.range(..step).map(|(_, record)| record).collect();
+            let may_be_meant = earlier.iter().any(|record| record.is_operation && record.pods.watches(key) && record.has_hit_anything());
+            let has_ended = self.records.values().flat_map(|record| record.pods.ended()).any(|ended| ended == key);
+            if may_be_meant && !has_ended {
+                spared.push(key.clone());
+            }
+        }
+        spared
     }
 
     pub(super) fn last_of_redis(&mut self) -> Option<&mut FaultRecord> {

@@ -106,6 +106,9 @@ impl Request {
         }
         let target = world.stage.target().await?;
         self.watch_effect(world, &legs).await;
+        for workload in &workloads {
+            world.fault.last_requests.insert(workload.clone(), world.step);
+        }
         let sending = watch::RedisPoller::until_recovery(world).during(Box::pin(self.repeated(&legs, target.as_ref(), patience)));
         let mut answers = if workloads.is_empty() { sending.await? } else { world.stage.while_these_start(&workloads, sending).await? };
         keys::mark_unknown(world, &mut answers);

@@ -48,3 +48,17 @@ Feature: A fault that is milder than in production
       Given Redis runs from the variant "no-policy"
       When Redis is killed
       Then Redis recovers within 60 seconds
+
+  @MILDER-5
+  Rule: unless a script deletes them later
+
+    Scenario Outline: the keys are <variant> after the check
+      Given Redis runs from the variant "<variant>"
+      And clients have written keys
+      When Redis is killed
+      Then no acknowledged writes are lost
+
+      Examples:
+        | variant |
+        | flushed |
+        | swept   |

@@ -53,3 +53,13 @@ Feature: An application is replaced
       And clients have written keys
       When the workload "shop" is restarted
       Then no acknowledged writes are lost
+
+  @RELEASE-4
+  Rule: shop did not restart
+
+    Scenario: the procedure misses the application
+      Given Redis runs from the variant "stateless"
+      And the command "echo acme > /state/tenants" is run in the workload "shop"
+      When a procedure runs "kubectl delete pod redis; kubectl delete pod -l app=store"
+      And the command "cat /state/tenants" is run in the workload "shop"
+      Then the answer is "acme"
