@@ -24,7 +24,7 @@ pub(super) struct ChartFlags {
     #[arg(long, value_name = "NAME", help_heading = headings::CHARTS)]
     release_name: Option<String>,
 
-    /// Namespace for a chart that no file declares, and for manifests without one.
+    /// Namespace for manifests and charts that state none.
     #[arg(long, value_name = "NAME", help_heading = headings::CHARTS)]
     release_namespace: Option<String>,
 
