@@ -212,6 +212,7 @@ fn rare_fields_of_a_scenario_and_the_events_not_run_still_have_their_names() {
     scenario["survival"]["compose_names"] = json!({"shop-redis": "shop_redis"});
     scenario["survival"]["old_do_not_run"] = json!(true);
     scenario["survival"]["faults_left_out"] = json!("why");
+    scenario["survival"]["failover_under"] = json!("StatefulSet shop/master");
     scenario["survival"]["capacity"] = json!({"slowest_sync_ms": 7});
     let mut run = runs().remove(0);
     run.limited_by.clear();
