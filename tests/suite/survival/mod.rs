@@ -72,7 +72,9 @@ fn each_event_has_a_fate_and_each_loss_a_cause(
     #[case] cause: Option<(&str, u64)>,
     #[case] code: i32,
 ) {
-    let (report, exit) = verify(&deployment(arguments, volume, path), &[]);
+    // With a rolling update, two Redis would write to the claim and sometimes lose data.
+    let manifests = deployment(arguments, volume, path).replace("\n---", "\n  strategy: {type: Recreate}\n---");
+    let (report, exit) = verify(&manifests, &[]);
     let events = [
         "container-killed",
         "container-terminated",
