@@ -7,7 +7,7 @@ use super::{
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
     manifest::{
-        Index, Workload,
+        Index, ObjectKey, Workload,
         roles::{Command, Script},
     },
     plan::spec::Property,
@@ -20,6 +20,7 @@ use crate::{
     },
 };
 use cucumber::gherkin::StepType;
+use std::collections::BTreeSet;
 
 /// `phrase` stands on the line of the guarantee.
 pub(in crate::scenario::steps) fn qualify(world: &mut World, phrase: &str, reason: impl Into<String>) {
@@ -42,9 +43,12 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     } else if may_mean_restart && is_empty(world) {
         qualify_unless_redis_was_hit(world, 0);
     } else if may_mean_restart {
-        for workload in world.fault.spared_receivers() {
-            qualify(world, &format!("{} did not restart", workload.name), format!("{workload} answered from the pods that it had before"));
-        }
+        qualify_spared_pods(world).await?;
+    }
+
+    if world.fault.has_read_stale_replica {
+        let reason = "a replica answered before it had the data of its master; first wait with: Then Redis recovers within 60 seconds";
+        qualify(world, "before the replicas synchronised", reason);
     }
 
     let mut checks = world.stage.case.scenario.steps.iter().filter(|step| step.ty == StepType::Then);
@@ -52,6 +56,26 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     if may_check_data && world.engine.run.as_deref().is_some_and(rests_on_page_cache) {
         let reason = "the lost node kept the writes that Redis had not synced; test their loss with: When \"power-cut\" happens to it";
         qualify(world, "without a power cut", reason);
+    }
+    Ok(())
+}
+
+/// Names the workloads whose old pods outlived an operation that may have been meant to replace them.
+async fn qualify_spared_pods(world: &mut World) -> Step {
+    let spared: Vec<ObjectKey> = world.fault.requests.keys().filter(|key| world.fault.has_spared(key)).cloned().collect();
+    for workload in &spared {
+        let again = if world.fault.has_ended_since(workload, 0) { " again" } else { "" };
+        let reason = format!("{workload} answered from the pods that it had before");
+        qualify(world, &format!("{} did not restart{again}", workload.name), reason);
+    }
+
+    let target = world.stage.target().await?;
+    let mut held_back = BTreeSet::new();
+    for record in world.fault.records.values().filter(|record| record.is_operation) {
+        held_back.extend(record.pods.held_back(target.as_ref()).await?);
+    }
+    for workload in held_back.iter().filter(|workload| !spared.contains(workload)) {
+        qualify(world, "with old pods left", format!("`partition`, `paused` or `OnDelete` kept {workload} from replacing all its pods"));
     }
     Ok(())
 }

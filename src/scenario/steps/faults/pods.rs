@@ -90,6 +90,20 @@ impl PodWatch {
         hit.map(|(key, workload)| (key.clone(), workload.unready_for)).collect()
     }
 
+    /// The workloads that the step changed, and whose controller leaves pods of the old version running.
+    pub(super) async fn held_back(&self, target: &dyn Target) -> Step<Vec<ObjectKey>> {
+        let mut all = Vec::new();
+        for (key, workload) in self.0.iter().filter(|(key, _)| matches!(key.kind.as_str(), "Deployment" | "StatefulSet")) {
+            let Some(live) = target.get(key).await? else { continue };
+            let count = |field: &str| live["status"][field].as_u64().unwrap_or(0);
+            let has_old_pods = count("updatedReplicas") < count("replicas");
+            if live["metadata"]["generation"] != workload.generation && has_old_pods && !has_outdated_pods(&live) {
+                all.push(key.clone());
+            }
+        }
+        Ok(all)
+    }
+
     /// Polls, and returns the first rollout that the step has begun and that is not over.
     pub(super) async fn rollout(&mut self, target: &dyn Target) -> Step<Option<Rollout>> {
         // A controller counts a pod as replaced only after it has deleted it, so the pods are read last.

@@ -9,7 +9,7 @@ use crate::{
 };
 use serde_json::json;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -73,8 +73,10 @@ pub(crate) struct Timeline {
     recorded: usize,
     /// The applications that are stopped, each with the replicas that it had.
     pub(in crate::scenario::steps) stopped: BTreeMap<ObjectKey, u64>,
-    /// The step of the last request to each workload.
-    pub(in crate::scenario::steps) last_requests: BTreeMap<ObjectKey, usize>,
+    /// The steps that sent a request to each workload.
+    pub(in crate::scenario::steps) requests: BTreeMap<ObjectKey, BTreeSet<usize>>,
+    /// The last request to the replicas came before they had synchronised with a master that was hit.
+    pub(in crate::scenario::steps) has_read_stale_replica: bool,
     /// Why the rollout of the last operation does not finish.
     pub(super) stuck_rollout: Option<String>,
 }
@@ -106,18 +108,19 @@ impl Timeline {
         self.records.range(step..).any(|(_, record)| record.on_redis == Impact::Hit)
     }
 
-    /// The workloads that answered from their old processes after an operation that restarted something else.
-    pub(super) fn spared_receivers(&self) -> Vec<ObjectKey> {
-        let mut spared = Vec::new();
-        for (key, step) in &self.last_requests {
-            let earlier: Vec<&FaultRecord> = self.records.range(..step).map(|(_, record)| record).collect();
-            let may_be_meant = earlier.iter().any(|record| record.is_operation && record.pods.watches(key) && record.has_hit_anything());
-            let has_ended = self.records.values().flat_map(|record| record.pods.ended()).any(|ended| ended == key);
-            if may_be_meant && !has_ended {
-                spared.push(key.clone());
-            }
-        }
-        spared
+    /// Whether the last fault before its last request was an operation, and the same processes answered before and after that.
+    pub(super) fn has_spared(&self, workload: &ObjectKey) -> bool {
+        let Some(requests) = self.requests.get(workload) else { return false };
+        let Some(last_request) = requests.last() else { return false };
+        let mut earlier = self.records.range(..last_request);
+        let Some((step, record)) = earlier.rfind(|(_, record)| record.is_operation || record.has_hit_anything()) else { return false };
+
+        let previous_request = requests.range(..step).next_back().copied().unwrap_or(0);
+        record.is_operation && record.pods.watches(workload) && !self.has_ended_since(workload, previous_request)
+    }
+
+    pub(super) fn has_ended_since(&self, workload: &ObjectKey, step: usize) -> bool {
+        self.records.range(step..).flat_map(|(_, record)| record.pods.ended()).any(|ended| ended == workload)
     }
 
     pub(super) fn last_of_redis(&mut self) -> Option<&mut FaultRecord> {

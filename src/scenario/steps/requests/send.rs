@@ -106,9 +106,7 @@ impl Request {
         }
         let target = world.stage.target().await?;
         self.watch_effect(world, &legs).await;
-        for workload in &workloads {
-            world.fault.last_requests.insert(workload.clone(), world.step);
-        }
+        self.record_receivers(world, &workloads);
         let sending = watch::RedisPoller::until_recovery(world).during(Box::pin(self.repeated(&legs, target.as_ref(), patience)));
         let mut answers = if workloads.is_empty() { sending.await? } else { world.stage.while_these_start(&workloads, sending).await? };
         keys::mark_unknown(world, &mut answers);
@@ -137,6 +135,18 @@ impl Request {
             watch::poll_redis(world).await;
         }
         watch::watch_redis(world, &what);
+    }
+
+    fn record_receivers(&self, world: &mut World, workloads: &[ObjectKey]) {
+        for workload in workloads {
+            world.fault.requests.entry(workload.clone()).or_default().insert(world.step);
+        }
+
+        let (Action::Redis(request), Some(run)) = (&self.action, &world.engine.run) else { return };
+        if matches!(request.to, Addressee::EachReplica | Addressee::EachRedis) && !request.command.is("CONFIG INFO PING ROLE") {
+            let is_recovering = world.fault.has_hit_redis_since(0) && !run.has_lasting_fault();
+            world.fault.has_read_stale_replica = is_recovering && run.view().replicas().any(|(_, replica)| !replica.link_up);
+        }
     }
 
     /// Records that the request, which has succeeded, has emptied a database.

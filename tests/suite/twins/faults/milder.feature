@@ -62,3 +62,24 @@ Feature: A fault that is milder than in production
         | variant |
         | flushed |
         | swept   |
+
+  @MILDER-6
+  Rule: with old pods left
+
+    Scenario: the partition keeps the pod, and another fault restarts it
+      Given Redis runs from the variant "partitioned"
+      And clients have written keys
+      When the variant "partitioned-next" is applied
+      And Redis is killed
+      Then no acknowledged writes are lost
+
+  @MILDER-7
+  Rule: before the replicas synchronised
+
+    Scenario: the master comes back empty
+      Given Redis runs from the variant "late-sync"
+      And "SET order 1" is sent to the master
+      And "WAIT 1 5000" is sent to the master
+      When the master is killed
+      And "GET order" is sent to each replica
+      Then each answer is 1

@@ -63,3 +63,16 @@ Feature: An application is replaced
       When a procedure runs "kubectl delete pod redis; kubectl delete pod -l app=store"
       And the command "cat /state/tenants" is run in the workload "shop"
       Then the answer is "acme"
+
+  @RELEASE-5
+  Rule: shop did not restart again
+
+    Scenario: the second restart misses the application
+      Given Redis runs from the variant "stateful"
+      And the command "echo acme > /state/tenants" is run in the workload "shop"
+      When the workload "shop" is restarted
+      And the command "cat /state/tenants" is run in the workload "shop"
+      Then the answer is "acme"
+      When a procedure deletes no pod
+      And the command "cat /state/tenants" is run in the workload "shop"
+      Then the answer is "acme"
