@@ -49,7 +49,7 @@
 //! * [`manifest::ManifestSet`] reads manifests: the objects that `kubectl apply` would send for a file, a folder or a kustomization, each field
 //!   with its file, line and column.
 //!
-//! All other items are internal. These pages do not show them, but their paths keep resolving; `ARCHITECTURE.md` has a map.
+//! All other items are internal. These pages do not show them, but their paths keep resolving; `docs/contributing/modules.md` has a map.
 
 // Cucumber's macros name `::cucumber::codegen`. These lines lead them to our `codegen`, and to Cucumber for everything else.
 extern crate cucumber as cucumber_rs;

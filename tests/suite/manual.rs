@@ -18,8 +18,8 @@ use std::{
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// The most words of a written page, without its fenced blocks.
 const MOST_WORDS: usize = 1200;
-/// The pages and folders of the book that serve no task.
-const NO_TASK: [&str; 4] = ["SUMMARY.md", "index.md", "reference", "decisions"];
+/// The pages and folders of the book that serve no task of a user.
+const NO_TASK: [&str; 5] = ["SUMMARY.md", "index.md", "reference", "contributing", "decisions"];
 /// The task pages whose opening example no test can run, and why.
 const WITHOUT_EXAMPLE: [(&str, &str); 1] = [("manifests/images.md", "it needs a public registry and another machine")];
 
@@ -160,17 +160,29 @@ fn the_index_lists_every_page() {
     }
 }
 
+fn words(page: &str) -> usize {
+    prose(page).split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count()
+}
+
 #[test]
 fn every_written_page_is_short() {
     let mut long = Vec::new();
     // A generated page begins with a comment that names its source.
     for (path, page) in pages().into_iter().filter(|(_, page)| !page.starts_with("<!--")) {
-        let words = prose(&page).split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count();
+        let words = words(&page);
         if words > MOST_WORDS {
             long.push((path, words));
         }
     }
     assert!(long.is_empty(), "shorten or split the pages with more than {MOST_WORDS} words: {long:#?}");
+}
+
+#[test]
+fn the_front_pages_for_contributors_are_short() {
+    for (name, most) in [("CONTRIBUTING.md", 800), ("ARCHITECTURE.md", 2400)] {
+        let words = words(&read(name));
+        assert!(words <= most, "{name} has {words} words, and may have {most}: move details to docs/contributing/");
+    }
 }
 
 /// Messages of released versions print these paths.

@@ -1,10 +1,10 @@
 //! Which module imports which, read from the code: drawn in `ARCHITECTURE.md`, and never in a circle.
 
-use super::{PAGE, read, sources, support};
+use super::{read, sources, support};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
-    sync::{LazyLock, PoisonError},
+    sync::LazyLock,
 };
 
 const BEGIN: &str = "<!-- imports: made from the code; UPDATE=1 cargo test --test suite architecture -->";
@@ -129,7 +129,6 @@ fn observations_and_checks_do_not_import_what_runs_an_event() {
 
 #[test]
 fn the_picture_of_the_imports_is_drawn_from_the_code() {
-    let _alone = PAGE.lock().unwrap_or_else(PoisonError::into_inner);
     let page = read("ARCHITECTURE.md");
     let (before, rest) = page.split_once(BEGIN).expect("ARCHITECTURE.md has the picture's beginning");
     let (_, after) = rest.split_once(END).expect("ARCHITECTURE.md has the picture's end");

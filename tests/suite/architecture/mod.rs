@@ -1,4 +1,4 @@
-//! Keeps `ARCHITECTURE.md` true: the map, the owners of dependencies, and the rules that no lint knows.
+//! Keeps `ARCHITECTURE.md` and `docs/contributing/` true: the map, the owners of dependencies, and the rules that no lint knows.
 
 mod imports;
 mod main_path;
@@ -11,13 +11,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
-const BEGIN: &str = "<!-- map: made from the code; UPDATE=1 cargo test --test suite architecture -->";
-const END: &str = "<!-- end of map -->";
-/// `ARCHITECTURE.md`, while a test may write it.
-static PAGE: Mutex<()> = Mutex::new(());
 /// Lines that one file may have.
 const LONGEST: usize = 600;
 
@@ -69,15 +64,14 @@ fn a_folder_s_module_is_its_mod_rs() {
 
 #[test]
 fn the_map_is_made_from_the_modules_own_first_sentences() {
-    let _alone = PAGE.lock().unwrap_or_else(PoisonError::into_inner);
-    let page = read("ARCHITECTURE.md");
-    let (before, rest) = page.split_once(BEGIN).expect("ARCHITECTURE.md has the map's beginning");
-    let (_, after) = rest.split_once(END).expect("ARCHITECTURE.md has the map's end");
-    let mut map = String::from("\n| module | responsibility |\n|---|---|\n");
+    let mut map = String::from(
+        "<!-- Generated from the first line of each mod.rs; run UPDATE=1 cargo test --test suite architecture to update it. -->\n\
+         # Modules\n\n| module | responsibility |\n|---|---|\n",
+    );
     for (module, sentence) in modules().into_iter().filter(|(folder, _)| folder.matches('/').count() <= 3) {
         map.push_str(&format!("| `{module}` | {sentence} |\n"));
     }
-    support::same_as_file("ARCHITECTURE.md", &format!("{before}{BEGIN}{map}{END}{after}"));
+    support::same_as_file("docs/contributing/modules.md", &map);
 }
 
 #[test]
@@ -101,9 +95,13 @@ fn every_path_that_the_pages_name_exists() {
             assert!(root().join(span).exists(), "{} names `{span}`, which does not exist", page.display());
         }
     }
-    for page in ["ARCHITECTURE.md", "CONTRIBUTING.md", "README.md"] {
+    let mut pages = ["ARCHITECTURE.md", "CONTRIBUTING.md", "README.md"].map(PathBuf::from).to_vec();
+    for entry in fs::read_dir(root().join("docs/contributing")).expect("the pages for contributors") {
+        pages.push(entry.expect("an entry").path());
+    }
+    for page in pages {
         // Blocks of code are commands and output, not claims about the tree.
-        let text = read(page);
+        let text = read(&page);
         let prose: String = text.split("```").step_by(2).collect();
         for span in code_spans(&prose) {
             let looks_like_a_path = (span.contains('/') || span.ends_with(".rs") || span.ends_with(".md"))
@@ -111,7 +109,7 @@ fn every_path_that_the_pages_name_exists() {
                 && !span.starts_with(['/', '-', '.', '~']);
             if looks_like_a_path {
                 let here = ["", "src/"].iter().any(|folder| root().join(folder).join(span).exists());
-                assert!(here, "{page} names `{span}`, which does not exist");
+                assert!(here, "{} names `{span}`, which does not exist", page.display());
             }
         }
     }
