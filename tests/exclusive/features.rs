@@ -116,7 +116,7 @@ fn the_redis_in_path_violates_only_the_version_guarantee_and_only_before_7_2() {
     let folder = tempfile::tempdir().expect("a folder");
     let config = folder.path().join("redis-conformance.yaml");
     // The distribution's, in the place of the one that the manifests ask for.
-    std::fs::write(&config, "images:\n  redis:8.2-alpine: redis-server\n").expect("written");
+    std::fs::write(&config, "images:\n  redis:8.8-alpine: redis-server\n").expect("written");
     let config = config.to_str().expect("a path in UTF-8");
     let chosen = ["HA-1", "HA-2", "HA-3"];
     let mut arguments = vec!["verify", "aikernel", "--config", config];
@@ -150,7 +150,7 @@ fn a_guarantee_of_the_next_version_fails_on_any_distribution() {
         .expect("written");
     let system = format!("{{manifests: '{}/k8s/aikernel', features: a.feature}}", env!("CARGO_MANIFEST_DIR"));
     let config = folder.path().join("redis-conformance.yaml");
-    std::fs::write(&config, format!("images: {{'redis:8.2-alpine': redis-server}}\nsystems: {{versions: {system}}}\n")).expect("written");
+    std::fs::write(&config, format!("images: {{'redis:8.8-alpine': redis-server}}\nsystems: {{versions: {system}}}\n")).expect("written");
     let (code, report) = run(&["verify", "versions", "--config", config.to_str().expect("a path in UTF-8")]);
     let outcomes = report::outcomes(&report);
     let ((same, _), (newer, words)) = (&outcomes["V-1"][0], &outcomes["V-2"][0]);

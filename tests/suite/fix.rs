@@ -179,7 +179,7 @@ fn service(image: &str) -> String {
 
 #[rstest]
 #[case::compose("compose", service("redis:7\n    command: redis-server --save 60 1"))]
-#[case::compose_without_a_command("compose", service("redis:8.2"))]
+#[case::compose_without_a_command("compose", service("redis:8.8"))]
 #[case::a_rolling_deployment("redis", REDIS.replace("'yes'", "'no'").replace("  strategy: {type: Recreate}\n", ""))]
 #[ignore = "slow: proves each fix by several runs"]
 fn the_snapshot_is_kept_when_the_append_only_file_is_turned_on(#[case] name: &str, #[case] before: String) {

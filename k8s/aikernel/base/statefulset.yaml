@@ -51,7 +51,7 @@ spec:
             value: "2"
       containers:
         - name: redis
-          image: redis:8.2-alpine
+          image: redis:8.8-alpine
           command:
             - /scripts/start-redis
           # Options of Redis; they win over redis.conf.
@@ -124,7 +124,7 @@ spec:
             - name: password
               mountPath: /run/secrets/redis
         - name: sentinel
-          image: redis:8.2-alpine
+          image: redis:8.8-alpine
           command:
             - /scripts/start-sentinel
           envFrom:

@@ -56,7 +56,7 @@ fn stand_ins(host: &dyn Host) -> [Row; 6] {
     };
     let without_registries = |name, purpose, status| Row { is_required: is_without_registries(), ..optional(name, purpose, status) };
     let program = |name: &str, package: &str| installed(host, name, &["--version"], &apt(package));
-    let redis_7_2 = redis(Version(7, 2), "`ci/bootstrap --all` in a checkout of redis-conformance, which builds Redis 8.2");
+    let redis_7_2 = redis(Version(7, 2), "`ci/bootstrap --all` in a checkout of redis-conformance, which installs Redis 8.8");
     [
         without_registries(
             "redis-server",

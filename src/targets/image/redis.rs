@@ -9,7 +9,7 @@ use std::{
 
 /// The file name by which a server is known.
 pub(super) const SERVER: &str = "redis-server";
-/// Where servers lie beside the distribution's: `redis-8.2/bin/redis-server`.
+/// Where servers lie beside the distribution's: `redis-8.8/bin/redis-server`.
 const BESIDE: &str = "/usr/local/lib";
 /// Programs of the official image that are the server itself, which looks at its name.
 const CHECKS: [&str; 2] = ["redis-check-aof", "redis-check-rdb"];

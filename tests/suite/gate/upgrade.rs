@@ -12,7 +12,7 @@ fn snapshots(image: &str) -> String {
 #[rstest]
 #[case::append_only_file_off(CLAIM.replace("'yes'", "'yes', --save, ''"), snapshots("redis:7"), 1, "append-only-file-ignored", "loses")]
 #[case::first_persistence(forgetful(), CLAIM.to_owned(), 0, "old-data-not-persistent", "loses")]
-#[case::newer_redis(snapshots("redis:7.0"), snapshots("redis:8.2"), 0, "rollback-loses-data", "keeps")]
+#[case::newer_redis(snapshots("redis:7.0"), snapshots("redis:8.8"), 0, "rollback-loses-data", "keeps")]
 #[case::one_program_for_two_images(snapshots("redis:7.0.1"), snapshots("redis:7.0.2"), 4, "image-change-not-tested", "keeps")]
 #[ignore = "slow: an upgrade and a rollback for each case"]
 fn an_upgrade_has_one_cause(#[case] old: String, #[case] new: String, #[case] exit: i32, #[case] id: &str, #[case] fate: &str) {

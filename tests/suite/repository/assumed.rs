@@ -32,8 +32,8 @@ fn an_ordinary_redis_has_its_records_only_in_json() {
 }
 
 #[rstest]
-#[case::a_module("redis:8.2", "JSON.SET a $ []", "the answer is \"OK\"", 4, "lacks JSON.SET")]
-#[case::a_module_that_is_forbidden("redis:8.2", "JSON.SET a $ []", "the answer is the error \"ERR\"", 4, "lacks JSON.SET")]
+#[case::a_module("redis:8.8", "JSON.SET a $ []", "the answer is \"OK\"", 4, "lacks JSON.SET")]
+#[case::a_module_that_is_forbidden("redis:8.8", "JSON.SET a $ []", "the answer is the error \"ERR\"", 4, "lacks JSON.SET")]
 #[case::a_module_that_the_image_lacks_too("redis:7.0", "JSON.SET a $ []", "the answer is \"OK\"", 1, "unknown command")]
 #[case::a_command_that_the_image_lacks("redis:6.2", "EXPIRETIME a", "the answer is \"-2\"", 4, "has EXPIRETIME")]
 #[case::the_version("redis:6.2", "INFO server", "the field \"redis_version\" of the answer is at least 7", 4, "its own version")]
