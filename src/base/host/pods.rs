@@ -49,8 +49,11 @@ pub(crate) const NAMESPACES: Check = Check {
     },
 };
 
-pub(crate) const UID_RANGE: Check =
-    Check { name: "uid range", purpose: "processes run under the uid that the manifest asks for (capability run-as-user)", run: uid_range };
+pub(crate) const UID_RANGE: Check = Check {
+    name: "uid range",
+    purpose: "the official Redis image changes its user, and so may a manifest (capability run-as-user)",
+    run: uid_range,
+};
 
 pub(crate) const MEMORY_LIMITS: Check = Check {
     name: "memory limits",

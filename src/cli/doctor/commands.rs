@@ -26,6 +26,7 @@ const COMMANDS: &[(&str, Target, &[&Check])] = &[
     ("gate", Target::Default, &[&programs::GIT]),
     ("  on a kustomization", Target::None, &[&programs::KUSTOMIZE]),
     ("  on a Helm chart", Target::None, &[&programs::HELM]),
+    ("  on the official Redis image", Target::Default, &[&pods::UID_RANGE]),
     ("  with runAsUser, fsGroup or chown", Target::Default, &[&pods::UID_RANGE]),
     ("demo --tour", Target::Default, &[&pods::UID_RANGE]),
     ("--target docker", Target::Feature("docker"), &[&docker::CLIENT, &docker::DAEMON, &docker::USER_NAMESPACES]),
@@ -52,6 +53,11 @@ pub(super) struct Commands<'r> {
 impl Commands<'_> {
     pub(super) fn verify_lacks(&self) -> Vec<String> {
         self.lacks(&Target::Default, &[])
+    }
+
+    /// Its entry point changes the owner of the data and then its user.
+    pub(super) fn official_image_starts(&self) -> bool {
+        self.lacks(&Target::None, &[&pods::UID_RANGE]).is_empty()
     }
 
     fn lacks(&self, target: &Target, checks: &[&Check]) -> Vec<String> {

@@ -93,6 +93,9 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
         }
     }
     let verdict = match commands.verify_lacks().len() {
+        0 if !commands.official_image_starts() => {
+            style.paint(Paint::Odd, "verify can run here, but the official Redis image will not start: it needs a uid range")
+        }
         0 => style.paint(Paint::Good, "verify can run here"),
         1 => style.paint(Paint::Bad, "verify cannot run here: 1 requirement is missing"),
         more => style.paint(Paint::Bad, format!("verify cannot run here: {more} requirements are missing")),
@@ -122,5 +125,13 @@ mod tests {
             fs::write(&file, &report).expect("written");
         }
         assert_eq!(report, fs::read_to_string(file).expect("a report"), "run UPDATE=1 cargo test --lib doctor");
+    }
+
+    #[test]
+    fn without_a_uid_range_the_last_line_warns_of_the_official_image() {
+        let status = Status::fails("tester has no uid range", "add one");
+        let rows = [Row { name: pods::UID_RANGE.name, purpose: pods::UID_RANGE.purpose, is_required: false, status }];
+        let report = render(&commands::Commands { rows: &rows, os: Os::Linux, has_feature: |_| true }, &Style::PLAIN);
+        assert!(report.ends_with("the official Redis image will not start: it needs a uid range\n"), "{report}");
     }
 }
