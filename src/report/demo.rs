@@ -4,6 +4,7 @@ use super::{
     Event, Screen, Style,
     causes::{reason_of as because, sign},
     html::seen,
+    pulls::Pulls,
     style::{Paint, first_large, harmless, seconds},
     survival::{details, so_far},
 };
@@ -41,6 +42,7 @@ pub struct Narrator {
     breaks: bool,
     step: Option<(String, Instant)>,
     clients: Clients,
+    pulls: Pulls,
 }
 
 /// What clients see.
@@ -59,7 +61,7 @@ impl Narrator {
     /// Nothing was shown yet.
     #[must_use]
     pub fn new(style: Style) -> Self {
-        Self { style, shown: Vec::new(), breaks: false, step: None, clients: Clients::default() }
+        Self { style, shown: Vec::new(), breaks: false, step: None, clients: Clients::default(), pulls: Pulls::default() }
     }
 
     /// The text with what its words mean, where they are new.
@@ -155,6 +157,10 @@ impl Screen for Narrator {
                 let last = self.done(result.outcome.standing(), now);
                 [last, self.came_out(&result)].concat()
             }
+            Event::ImageComes { image, progress } => {
+                let line = self.pulls.take(&image, progress, now).filter(|_| !self.style.live);
+                line.into_iter().map(|line| format!("  {line}")).collect()
+            }
             Event::Remark(remark) => vec![String::new(), harmless(&remark)],
             Event::Interrupted { .. } => vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")],
             _ => Vec::new(),
@@ -170,12 +176,17 @@ impl Screen for Narrator {
             ));
         }
         lines.extend(self.clients.line(now).map(|line| self.style.paint(Paint::Quiet, format!("      {line}"))));
+        lines.extend(self.pulls.lines(now).map(|(text, speed)| self.style.paint(Paint::Quiet, format!("      {text}  {speed}"))));
         let width = self.style.width.unwrap_or(80);
         lines.into_iter().map(|line| Style::cut(&line, width)).collect()
     }
 
     fn is_live(&self) -> bool {
         self.style.live
+    }
+
+    fn reminder(&self, now: Instant) -> Vec<String> {
+        self.pulls.reminder(now)
     }
 }
 
@@ -229,6 +240,15 @@ impl Clients {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pull_is_shown_when_it_begins_and_while_it_lasts() {
+        use crate::targets::image_store::{Progress, Stage};
+        let (mut narrator, now) = scene();
+        let progress = Some(Progress { stage: Stage::Download, done: 1000, total: 9000 });
+        assert_eq!(narrator.take(Event::ImageComes { image: "redis:7".into(), progress }, now), ["  pulling redis:7, 9.0 kB"]);
+        assert_eq!(narrator.reminder(now), ["still pulling redis:7 · 1.0 kB of 9.0 kB"]);
+    }
 
     fn scene() -> (Narrator, Instant) {
         let mut narrator = Narrator::new(Style::PLAIN);

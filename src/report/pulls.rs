@@ -29,7 +29,15 @@ impl Pulls {
             return None;
         }
         self.0.insert(image.to_owned(), Pull { since: now, before: progress.done, now: progress });
+        if progress.total == 0 {
+            return Some(format!("pulling {}", harmless(image)));
+        }
         Some(format!("pulling {}, {}", harmless(image), size(progress.total)))
+    }
+
+    /// The same for a log.
+    pub(super) fn reminder(&self, now: Instant) -> Vec<String> {
+        self.lines(now).map(|(text, _)| format!("still pulling {text}")).collect()
     }
 
     /// What is done with each image, and how fast.
@@ -38,6 +46,7 @@ impl Pulls {
             let image = harmless(image);
             match stage {
                 Stage::Unpack => (format!("{image} · unpacks {}", size(*total)), String::new()),
+                Stage::Download if *total == 0 => (format!("{image} · Docker pulls it"), String::new()),
                 Stage::Download => {
                     let milliseconds = now.saturating_duration_since(*since).as_millis().max(100);
                     let speed = u128::from(done.saturating_sub(*before)) * 1000 / milliseconds;

@@ -86,6 +86,10 @@ impl Screen for Tour {
     fn is_live(&self) -> bool {
         self.style.live
     }
+
+    fn reminder(&self, now: Instant) -> Vec<String> {
+        self.pulls.reminder(now)
+    }
 }
 
 #[cfg(test)]
