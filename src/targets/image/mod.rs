@@ -18,6 +18,8 @@ mod registry;
 mod settings;
 pub(crate) mod shell;
 pub(in crate::targets) mod skeleton;
+#[cfg(any(feature = "docker", feature = "kube"))]
+pub(crate) mod supply;
 
 use crate::{
     base::assumption::{Assumption, Kind},
@@ -36,6 +38,7 @@ pub use node::NODE_IMAGE;
 pub(crate) use node::PROGRAMS;
 use redis::Redis;
 use registry::Source;
+pub(crate) use registry::pull_policy;
 pub use registry::{Listener, Unpacked, cache, remove_leftovers};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -189,13 +192,15 @@ impl Programs {
 
     /// Pulls an image unless something of this machine is to run in its place; call it before starting a container.
     pub async fn fetch(&self, image: &str, policy: Pull) {
-        let reference = ImageRef::parse(image);
-        if let Some(source) = &self.source
-            && self.chosen_for(&reference).is_none()
-            && !self.is_ours(&reference)
-        {
+        if let Some(source) = self.source.as_ref().filter(|_| self.needs_pull(image)) {
             source.fetch(image, policy).await;
         }
+    }
+
+    /// Whether the image is neither ours nor replaced in the config file.
+    pub(crate) fn needs_pull(&self, image: &str) -> bool {
+        let reference = ImageRef::parse(image);
+        self.chosen_for(&reference).is_none() && !self.is_ours(&reference)
     }
 
     /// What came of an image that was fetched: its name to the byte, or why it did not come; `None` where none was to come from a registry.
@@ -255,6 +260,9 @@ impl Programs {
         }
         if haproxy::is_haproxy(&reference) && self.chosen_for(&reference).is_none() {
             return haproxy::program().map(|_| format!("{image}: the HAProxy of this machine runs in its place{because}"));
+        }
+        if reason.is_some() && (exporter::is_exporter(&reference) || postgres::is_postgres(&reference)) {
+            return self.stand_in(image).ok().map(|_| format!("{image}: a program of this machine runs in its place{because}"));
         }
         let redis = self.redis_for(&reference)?.ok()?;
         let is_same =

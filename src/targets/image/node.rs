@@ -1,6 +1,7 @@
 //! The image of a machine for runs in Docker: this program with all the programs of this machine that a run starts.
 
 use super::{Image, base, haproxy, postgres::postgres, redis::Redis};
+use crate::targets::image_store::machine_certificates;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -27,6 +28,9 @@ basicConstraints = critical, CA:true
 ",
 );
 
+/// Where TLS libraries look for CA certificates. The container pulls an image itself if the manifests do not name it.
+const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
+
 /// The image: each Redis lies where it lies here, as runs look for it there.
 pub(super) fn node(own: &Path, servers: &[Redis]) -> Image {
     let found = PROGRAMS.into_iter().filter_map(|name| Some((format!("/usr/bin/{name}"), which::which(name).ok()?)));
@@ -42,5 +46,6 @@ pub(super) fn node(own: &Path, servers: &[Redis]) -> Image {
         image.files = postgres.files;
     }
     image.files.insert(OPENSSL.0.into(), (OPENSSL.1.into(), 0o644, 0, 0));
+    image.files.insert(CERTIFICATES.into(), (machine_certificates().into_bytes(), 0o644, 0, 0));
     image
 }

@@ -1,29 +1,38 @@
 //! Images that come from registries: each is pulled once a run, for all containers of it. It decides nothing about what else may stand for them.
 
-use super::Image;
+use super::{Image, base};
 use crate::{
-    manifest::ImageRef,
+    manifest::{ImageRef, json::text},
     targets::{
         image_store,
-        image_store::{Account, AccountError, Config, Docker, ImageError, Lookup, Progress, Pull, Registries, Store, account},
+        image_store::{Account, AccountError, Config, Docker, ImageError, Lookup, Progress, Pull, Registries, Stage, Store, account},
     },
 };
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::{
+    cell::{Cell, RefCell},
     collections::BTreeMap,
-    fmt, io,
+    env, fmt, io,
     path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, PoisonError},
 };
 use tokio::sync::OnceCell;
 
 /// What containers get that are given no other.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
+/// What the scripts of our own init containers call.
+const TOOLS: [&str; 7] = ["sh", "chmod", "chown", "cp", "ls", "mkdir", "stat"];
+
+/// Set in the container of `--target docker`: a [`Supplied`] as JSON.
+pub(super) const SUPPLIED: &str = "REDIS_CONFORMANCE_SUPPLIED_IMAGES";
+
+/// The images that the host has looked for. Each is in the container's cache, or is missing for this reason.
+pub(super) type Supplied = BTreeMap<String, Option<Missing>>;
+
 /// Why an image did not come from its registry.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Missing {
     /// What happened, and what to do.
     pub(super) reason: String,
@@ -31,6 +40,41 @@ pub(super) struct Missing {
     pub(super) unasked: bool,
     /// Whether Docker failed. It may have the image, so no other runs in its place.
     pub(super) is_docker_error: bool,
+    /// Whether the registry knows no such name, as with an image that was built here.
+    may_be_own_build: bool,
+}
+
+impl From<ImageError> for Missing {
+    fn from(error: ImageError) -> Self {
+        let unasked = error.is_outage() || matches!(error, ImageError::NotCached { .. });
+        let is_docker_error = matches!(error, ImageError::Docker { .. });
+        let may_be_own_build = match &error {
+            ImageError::Unknown { reference, near, .. } => near.is_empty() && ImageRef::parse(reference).withdrawn_to().is_none(),
+            other => matches!(other, ImageError::Login { known: false, .. }),
+        };
+        Self { unasked, is_docker_error, may_be_own_build, ..missing(error) }
+    }
+}
+
+/// What a run knows of a registry.
+#[derive(Default)]
+enum Availability {
+    #[default]
+    Unknown,
+    Answers,
+    /// It gave no answer, for this reason.
+    Down(String),
+}
+
+/// When the registry is asked for the image of a container.
+pub(crate) fn pull_policy(container: &Value) -> Pull {
+    match text(container, "/imagePullPolicy") {
+        "Always" => Pull::Always,
+        "Never" => Pull::Never,
+        // What the API server fills in.
+        "" if ImageRef::parse(text(container, "/image")).is_latest() => Pull::Always,
+        _ => Pull::IfNotPresent,
+    }
 }
 
 type Found = Result<Image, Missing>;
@@ -47,8 +91,9 @@ pub(super) struct Source {
     docker: Option<Docker>,
     listener: Listener,
     found: Mutex<BTreeMap<String, Arc<OnceCell<Found>>>>,
-    /// Registry → why it gives no answer, if so. It is held while an image comes, so that each is waited for once.
-    silent: Mutex<BTreeMap<String, Arc<Mutex<Option<String>>>>>,
+    /// By registry. The first pull holds the lock until it has an answer, so that a registry that is down is waited for once.
+    availability: Mutex<BTreeMap<String, Arc<Mutex<Availability>>>>,
+    supplied: Supplied,
 }
 
 impl fmt::Debug for Source {
@@ -60,7 +105,8 @@ impl fmt::Debug for Source {
 impl Source {
     pub(super) fn open(cache: &Path, registries: Registries, limit: u64, docker: Option<Docker>, listener: Listener) -> io::Result<Self> {
         let store = Store::open(cache)?;
-        Ok(Self { store, registries, limit, docker, listener, found: Mutex::default(), silent: Mutex::default() })
+        let supplied = env::var(SUPPLIED).map_or(Ok(Supplied::new()), |json| serde_json::from_str(&json))?;
+        Ok(Self { store, registries, limit, docker, listener, found: Mutex::default(), availability: Mutex::default(), supplied })
     }
 
     /// Pulls the image if nobody did so in this run.
@@ -76,12 +122,18 @@ impl Source {
     }
 
     fn pull(&self, image: &str, policy: Pull) -> Found {
+        let policy = match self.supplied.get(image) {
+            Some(Some(missing)) => return Err(missing.clone()),
+            Some(None) if policy == Pull::Always => Pull::IfNotPresent,
+            _ => policy,
+        };
         let newest = match (policy == Pull::Always).then(|| self.of_registry(image, policy)) {
             Some(Ok(pulled)) if !pulled.is_saved => return begun(pulled, String::new()),
             other => other,
         };
         let lookup = self.docker.as_ref().map_or(Ok(Lookup::Absent), |docker| self.store.look_up(docker, image));
-        let note = match lookup.map_err(|error| Missing { is_docker_error: true, ..missing(error) })? {
+        let lookup = lookup.map_err(|error| Missing { is_docker_error: true, ..missing(error) })?;
+        let note = match &lookup {
             Lookup::Taken => {
                 // An image that is in use is not removed.
                 let taken = self.cached(image).map_err(missing)?;
@@ -89,10 +141,14 @@ impl Source {
                 return begun(taken, String::new());
             }
             Lookup::Absent => String::new(),
-            Lookup::Foreign(reason) | Lookup::Unreachable(reason) => format!("; Docker was skipped: {reason}"),
+            Lookup::Foreign(reason) => format!("; Docker was skipped: {reason}"),
+            Lookup::Unreachable(message) => note_on_docker(message, env::var("DOCKER_HOST").ok().as_deref()),
         };
         match newest.unwrap_or_else(|| self.of_registry(image, policy)) {
             Ok(pulled) => begun(pulled, note),
+            Err(missing) if missing.may_be_own_build && note.is_empty() && lookup != Lookup::Absent => {
+                Err(Missing { reason: missing.reason + ". If you have built it here, start Docker", ..missing })
+            }
             Err(missing) => Err(Missing { reason: missing.reason + &note, ..missing }),
         }
     }
@@ -105,37 +161,36 @@ impl Source {
         {
             return Ok(cached);
         }
+
         let registry = ImageRef::parse(image).registry;
-        let silent = Arc::clone(self.silent.lock().unwrap_or_else(PoisonError::into_inner).entry(registry).or_default());
-        let mut silent = silent.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut registries = self.registries.clone();
-        registries.offline |= silent.is_some();
-        let came = AtomicBool::new(false);
+        let availability = Arc::clone(self.availability.lock().unwrap_or_else(PoisonError::into_inner).entry(registry).or_default());
+        let availability = availability.lock().unwrap_or_else(PoisonError::into_inner);
+        let outage = if let Availability::Down(reason) = &*availability { Some(reason.clone()) } else { None };
+        let first = RefCell::new(Some(availability).filter(|known| matches!(**known, Availability::Unknown)));
+        let registries = Registries { offline: self.registries.offline || outage.is_some(), ..self.registries.clone() };
+
+        let came = Cell::new(false);
         let pulled = self.store.image(image, policy, &registries, &|progress| {
-            came.store(true, Ordering::Relaxed);
+            if progress.stage == Stage::Download
+                && let Some(mut availability) = first.take()
+            {
+                *availability = Availability::Answers;
+            }
+            came.set(true);
             (self.listener)(image, Some(progress));
         });
-        if came.into_inner() {
+        if let Some(mut availability) = first.take().filter(|_| !registries.offline) {
+            *availability = outage_in(&pulled).map_or(Availability::Unknown, Availability::Down);
+        }
+        if came.get() {
             (self.listener)(image, None);
             self.make_room();
         }
-        let error = match pulled {
-            Ok(pulled) => {
-                if !registries.offline {
-                    silent.clone_from(&pulled.unchecked);
-                }
-                return Ok(pulled);
-            }
-            Err(error) => error,
-        };
-        let (outage, uncached) = (error.is_outage(), matches!(error, ImageError::NotCached { .. }));
-        let mut reason = missing(error).reason;
-        if outage {
-            *silent = Some(reason.clone());
-        } else if let Some(earlier) = silent.as_ref().filter(|_| uncached && policy != Pull::Never) {
-            reason.clone_from(earlier);
+
+        match (pulled, outage) {
+            (Err(error @ ImageError::NotCached { .. }), Some(reason)) if policy != Pull::Never => Err(Missing { reason, ..error.into() }),
+            (pulled, _) => Ok(pulled?),
         }
-        Err(Missing { reason, unasked: outage || uncached, is_docker_error: false })
     }
 
     fn make_room(&self) {
@@ -152,6 +207,27 @@ impl Source {
     /// What came of the image; `None` where nobody asked for it yet.
     pub(super) fn found(&self, image: &str) -> Option<Found> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner).get(image)?.get().cloned()
+    }
+}
+
+/// Why the whole registry counts as down after this pull. A broken connection says nothing about the next one.
+fn outage_in(pulled: &Result<image_store::Image, ImageError>) -> Option<String> {
+    match pulled {
+        Ok(image) => image.unchecked.clone(),
+        Err(ImageError::Interrupted { .. }) => None,
+        Err(error) => error.is_outage().then(|| error.to_string()),
+    }
+}
+
+/// What is said of a Docker that cannot be reached, as the end of a sentence. A client without a daemon is usual, and gets no note.
+fn note_on_docker(message: &str, docker_host: Option<&str>) -> String {
+    if message.to_lowercase().contains("permission denied") {
+        return "; Docker was skipped: your user may not use it".to_owned();
+    }
+    match docker_host.filter(|host| !host.is_empty()) {
+        // The address may hold a login.
+        Some(host) => format!("; Docker was skipped: it does not answer at {}", host.rsplit('@').next().unwrap_or(host)),
+        None => String::new(),
     }
 }
 
@@ -201,8 +277,25 @@ impl Unpacked {
     }
 }
 
-fn missing(error: impl Into<anyhow::Error>) -> Missing {
-    Missing { reason: format!("{:#}", error.into()), unasked: false, is_docker_error: false }
+impl Image {
+    /// What runs one of our own init containers, which needs a shell and some tools. If the pulled image lacks them, those of this
+    /// machine run, and see `directory` as the image has it.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only targets on Linux need it"))]
+    pub(in crate::targets) fn with_tools(self, directory: Option<&Path>) -> Self {
+        let Some(Unpacked { image, .. }) = &self.unpacked else { return self };
+        let path = self.environment.iter().rfind(|(name, _)| name == "PATH").map_or(PATH, |(_, path)| path.as_str());
+        let has = |tool: &str| path.split(':').any(|folder| image.attributes(&Path::new(folder).join(tool)).is_some());
+        if TOOLS.into_iter().all(has) {
+            return self;
+        }
+
+        let directory = directory.and_then(|path| Some((path.to_owned(), image.attributes(path)?)));
+        Self { directories: directory.into_iter().collect(), user: self.user, ..base() }
+    }
+}
+
+pub(super) fn missing(error: impl Into<anyhow::Error>) -> Missing {
+    Missing { reason: format!("{:#}", error.into()), unasked: false, is_docker_error: false, may_be_own_build: false }
 }
 
 /// What a container of the image begins with.
@@ -216,6 +309,7 @@ fn begun(pulled: image_store::Image, note: String) -> Found {
         environment: path.into_iter().chain(environment).collect(),
         directory,
         user: (account.uid, account.gid),
+        directories: pulled.directories.clone(),
         unpacked: Some(Unpacked { image: Arc::new(pulled), note }),
         ..Image::default()
     })
@@ -237,7 +331,7 @@ pub fn remove_leftovers() -> io::Result<()> {
 /// # Errors
 /// Where the environment has no such folder.
 pub fn cache() -> io::Result<PathBuf> {
-    let folder = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let folder = |name| env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     let cache = folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")));
     let cache = cache.ok_or_else(|| io::Error::other("neither XDG_CACHE_HOME nor HOME says where images may be kept"))?;
     Ok(cache.join("redis-conformance/images"))
@@ -247,6 +341,14 @@ pub fn cache() -> io::Result<PathBuf> {
 mod tests {
     use super::*;
     use std::{net::TcpListener, time::Duration};
+
+    #[rstest::rstest]
+    #[case("Cannot connect to the Docker daemon at unix:///var/run/docker.sock. Is the docker daemon running?", None, "")]
+    #[case("Is the docker daemon running?", Some("tcp://a:2375"), "; Docker was skipped: it does not answer at tcp://a:2375")]
+    #[case("dial unix /var/run/docker.sock: connect: permission denied", None, "; Docker was skipped: your user may not use it")]
+    fn only_a_docker_that_the_user_counts_on_gets_a_note(#[case] message: &str, #[case] host: Option<&str>, #[case] note: &str) {
+        assert_eq!(note_on_docker(message, host), note);
+    }
 
     #[tokio::test]
     async fn a_registry_that_gives_no_answer_is_waited_for_once() {

@@ -3,8 +3,7 @@
 use super::{digest::Digest, lock, manifest::Descriptor};
 use sha2::{Digest as _, Sha256};
 use std::{
-    convert::Infallible,
-    fs,
+    fs::{self, File},
     io::{self, Read, Write},
     path::{Path, PathBuf},
 };
@@ -17,9 +16,7 @@ pub(super) struct Blobs<'a> {
 }
 
 /// Why content was not stored.
-pub(super) enum Failure<E> {
-    /// It could not be asked for.
-    Asked(E),
+pub(super) enum Failure {
     /// It did not come whole.
     Received(io::Error),
     /// It is not what it should be.
@@ -39,6 +36,26 @@ impl Blobs<'_> {
         fs::metadata(self.path(&blob.digest)).is_ok_and(|file| file.len() == blob.size)
     }
 
+    /// Whether the file is there and has its digest. A cache may have been restored from an archive.
+    pub(super) fn is_intact(&self, digest: &Digest) -> bool {
+        let mut hasher = Sha256::new();
+        let read = File::open(self.path(digest)).and_then(|mut file| io::copy(&mut file, &mut hasher));
+        read.is_ok() && Digest::finished(hasher) == *digest
+    }
+
+    /// Removes those that are damaged, so that they are pulled again. Returns whether all were intact.
+    pub(super) fn check(&self, blobs: &[Descriptor]) -> io::Result<bool> {
+        let mut are_intact = true;
+        for blob in blobs.iter().filter(|blob| !self.is_intact(&blob.digest)) {
+            are_intact = false;
+            match fs::remove_file(self.path(&blob.digest)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => tracing::warn!(digest = %blob.digest, "a layer in the cache was damaged"),
+            }
+        }
+        Ok(are_intact)
+    }
+
     /// Stores small content whose digest is known to be right.
     pub(super) fn keep(&self, digest: &Digest, content: &[u8]) -> io::Result<()> {
         let mut file = self.part()?;
@@ -47,19 +64,14 @@ impl Blobs<'_> {
         Ok(())
     }
 
-    /// Stores what `ask` gives, unless it is there. Of several processes one asks, and the others wait for it. `came` hears of every piece.
-    pub(super) fn fetch<E, R: Read>(
-        &self,
-        blob: &Descriptor,
-        ask: impl FnOnce() -> Result<R, E>,
-        mut came: impl FnMut(u64),
-    ) -> Result<(), Failure<E>> {
+    /// Stores the content, unless it is there. Of several processes one reads it, and the others wait for it. `came` hears of every piece.
+    pub(super) fn fetch(&self, blob: &Descriptor, content: impl Read, mut came: impl FnMut(u64)) -> Result<(), Failure> {
         let _lock = lock::exclusive(&self.cache.join("locks").join(blob.digest.hex())).map_err(Failure::Written)?;
-        if self.has(blob) {
+        if self.is_intact(&blob.digest) {
             came(blob.size);
             return Ok(());
         }
-        let (file, digest, length) = self.receive(ask().map_err(Failure::Asked)?, blob.size, came)?;
+        let (file, digest, length) = self.receive(content, blob.size, came)?;
         if length != blob.size {
             let more = if length > blob.size { "more than " } else { "" };
             return Err(Failure::Damaged(format!("{} has {more}{} bytes instead of {}", blob.digest, length.min(blob.size), blob.size)));
@@ -73,7 +85,7 @@ impl Blobs<'_> {
 
     /// Stores content as it comes, and gives its digest and its length.
     pub(super) fn add(&self, content: impl Read) -> io::Result<(Digest, u64)> {
-        let received = self.receive::<Infallible>(content, u64::MAX, |_| ());
+        let received = self.receive(content, u64::MAX, |_| ());
         let (file, digest, length) = received.map_err(|failure| match failure {
             Failure::Received(error) | Failure::Written(error) => error,
             Failure::Damaged(reason) => io::Error::other(reason),
@@ -83,7 +95,7 @@ impl Blobs<'_> {
     }
 
     /// Writes content to a file until it is longer than `most`.
-    fn receive<E>(&self, mut content: impl Read, most: u64, mut came: impl FnMut(u64)) -> Result<(NamedTempFile, Digest, u64), Failure<E>> {
+    fn receive(&self, mut content: impl Read, most: u64, mut came: impl FnMut(u64)) -> Result<(NamedTempFile, Digest, u64), Failure> {
         let mut file = self.part().map_err(Failure::Written)?;
         let (mut hasher, mut length, mut buffer) = (Sha256::new(), 0, vec![0; 1 << 16]);
         while length <= most {

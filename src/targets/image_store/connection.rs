@@ -6,6 +6,7 @@ use super::{
     registries::{Endpoint, Registries, is_loopback},
 };
 use crate::base::wait;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::Deserialize;
 use std::{fs, io, sync::LazyLock, time::Duration};
 use tokio_rustls::rustls::{self, CertificateError};
@@ -33,6 +34,8 @@ pub(super) struct Connection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Get,
+    /// The content from this byte on.
+    GetFrom(u64),
     Head,
 }
 
@@ -67,7 +70,11 @@ impl Connection {
     pub(super) fn ask(&self, method: Method, url: &str, accept: &str, authorization: Option<&str>) -> Result<Response<Body>, ImageError> {
         let mut pauses = PAUSES.iter();
         loop {
-            let request = if method == Method::Head { self.agent.head(url) } else { self.agent.get(url) };
+            let request = match method {
+                Method::Get => self.agent.get(url),
+                Method::GetFrom(offset) => self.agent.get(url).header(header::RANGE, format!("bytes={offset}-")),
+                Method::Head => self.agent.head(url),
+            };
             let request = request.config().proxy(self.proxy(url)?).build().header(header::ACCEPT, accept);
             let request =
                 if let Some(authorization) = authorization { request.header(header::AUTHORIZATION, authorization) } else { request };
@@ -131,9 +138,10 @@ impl Connection {
         }
         match error.kind() {
             io::ErrorKind::ConnectionRefused => self.failure(&Error::ConnectionFailed),
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
-                self.unreachable("the connection broke; try again")
-            }
+            io::ErrorKind::UnexpectedEof
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::BrokenPipe => ImageError::Interrupted { host: self.host.clone() },
             _ => self.unreachable(&format!("{error}; check the network")),
         }
     }
@@ -187,13 +195,24 @@ fn code(body: &mut Body) -> Option<String> {
     (code.len() <= 40 && code.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_')).then_some(code)
 }
 
+/// The CA certificates that this machine trusts. Reading them takes longer than a question to a registry.
+static MACHINE: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
+    let found = rustls_native_certs::load_native_certs().certs;
+    found.iter().map(|certificate| Certificate::from_der(certificate).to_owned()).collect()
+});
+
+/// The CA certificates that this machine trusts, in PEM format.
+pub(crate) fn machine_certificates() -> String {
+    let mut pem = String::new();
+    for certificate in MACHINE.iter() {
+        let lines: Vec<String> = certificate.der().chunks(48).map(|line| STANDARD.encode(line)).collect();
+        pem.push_str(&format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n")));
+    }
+    pem
+}
+
 /// The machine's certificates and those of the user.
 fn authorities(registries: &Registries) -> Result<Vec<Certificate<'static>>, ImageError> {
-    // Reading them takes longer than a question to a registry.
-    static MACHINE: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
-        let found = rustls_native_certs::load_native_certs().certs;
-        found.iter().map(|certificate| Certificate::from_der(certificate).to_owned()).collect()
-    });
     let mut certificates = MACHINE.clone();
     for file in &registries.authorities {
         let refused = |reason: String| ImageError::Authority { file: file.clone(), reason };

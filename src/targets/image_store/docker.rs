@@ -62,6 +62,20 @@ impl Docker {
         ABSENT.iter().any(|words| message.to_lowercase().contains(words))
     }
 
+    /// Whether Docker has the image, and not only a stand-in for it. An error counts as yes: a pull could replace the user's build.
+    #[cfg(feature = "docker")]
+    pub(crate) fn may_have(&self, image: &str) -> bool {
+        match self.inspect(image, INSPECT) {
+            Ok(Ok(description)) => !Self::describes_stand_in(image, &description),
+            Err(Failure::Failed(message)) => !Self::lacks_image(&message),
+            Ok(Err(_)) | Err(Failure::TimedOut(_)) => true,
+        }
+    }
+
+    fn describes_stand_in(image: &str, description: &Value) -> bool {
+        description[0]["Config"]["Labels"][STANDS_FOR].as_str().is_some_and(|label| Self::is_stand_in(image, label))
+    }
+
     /// Whether an image whose label [`STANDS_FOR`] has this value is a stand-in. An image that is built from one inherits the label.
     pub(crate) fn is_stand_in(image: &str, label: &str) -> bool {
         Reference::parse(label).is_ok_and(|label| Reference::parse(image).is_ok_and(|image| image == label))
@@ -137,7 +151,7 @@ impl Store {
             }
             Err(Failure::Failed(message) | Failure::TimedOut(message)) => return Err(refused(message)),
         };
-        if description[0]["Config"]["Labels"][STANDS_FOR].as_str().is_some_and(|label| Docker::is_stand_in(&name, label)) {
+        if Docker::describes_stand_in(&name, &description) {
             return Ok(Lookup::Absent);
         }
         // Podman leaves out the algorithm.

@@ -1,5 +1,6 @@
 //! Why there is no image. Each message says what happened, where, and what to do; none holds a password or a token.
 
+use crate::manifest::ImageRef;
 use std::{
     fmt, io,
     path::{Path, PathBuf},
@@ -53,6 +54,12 @@ pub enum ImageError {
         /// What went wrong, and what to do.
         reason: String,
     },
+    /// The connection broke each time.
+    #[error("the connection to the registry {host} broke several times; check the network, and try again")]
+    Interrupted {
+        /// The registry.
+        host: String,
+    },
     /// The registry stopped to answer.
     #[error("the registry {host} sent nothing for {} s; try again", silence.as_secs())]
     Silent {
@@ -79,7 +86,7 @@ pub enum ImageError {
         host: String,
     },
     /// The registry has no such image.
-    #[error("{host} has no image {reference}{}", Hint(near))]
+    #[error("{host} has no image {reference}{}", Hint { reference, near })]
     Unknown {
         /// The registry.
         host: String,
@@ -194,21 +201,39 @@ impl ImageError {
     #[must_use]
     pub fn is_outage(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Silent { .. } | Self::Limit { .. } => true,
+            Self::Unreachable { .. } | Self::Interrupted { .. } | Self::Silent { .. } | Self::Limit { .. } => true,
             Self::Status { status, .. } => *status >= 500,
             _ => false,
         }
     }
 }
 
-/// The end of a message that names similar tags.
-struct Hint<'a>(&'a [String]);
+/// The advice for an image that its registry lacks.
+struct Hint<'a> {
+    reference: &'a str,
+    near: &'a [String],
+}
 
 impl fmt::Display for Hint<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
+        if let Some(copy) = ImageRef::parse(self.reference).withdrawn_to() {
+            return write!(f, "; its publisher has withdrawn all version tags. Use `{copy}` for now; it gets no updates");
+        }
+        match self.near {
             [] => f.write_str("; check its name and tag"),
             near => write!(f, "; did you mean the tag {}?", near.join(" or ")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_withdrawn_tag_leads_to_its_copy_and_not_to_another_tag() {
+        let reference = "docker.io/bitnami/redis:7.4".to_owned();
+        let message = ImageError::Unknown { host: "docker.io".into(), reference, near: vec!["latest".into()] }.to_string();
+        assert!(message.contains("Use `bitnamilegacy/redis:7.4`") && !message.contains("latest"), "{message}");
     }
 }

@@ -127,7 +127,8 @@ impl Login {
         if !answer.status().is_success() {
             return Err(connection.refusal(answer, self.is_known()));
         }
-        let text = answer.body_mut().with_config().limit(1 << 20).read_to_string().unwrap_or_default();
+        let text = answer.body_mut().with_config().limit(1 << 20).read_to_string();
+        let text = text.map_err(|error| connection.interruption(&error.into_io()))?;
         let Answer { token, access_token } = serde_json::from_str(&text).unwrap_or_default();
         token.or(access_token).map(|token| format!("Bearer {token}")).ok_or_else(|| connection.unreachable("it gives no token"))
     }
@@ -235,7 +236,7 @@ mod tests {
         storage.serve("/signed", b"content");
         let (place, wanted) = (format!("http://{}/signed", storage.host), wants("Basic bWU6c2VjcmV0", "Basic realm=\"x\"".into()));
         fake.answers(move |request| wanted(request).or_else(|| Some((307, vec![("Location", place.clone())], Vec::new()))));
-        assert_eq!(registry(&fake, password()).blob(&blob).unwrap().read_to_string().unwrap(), "content");
+        assert_eq!(registry(&fake, password()).blob(&blob, 0).unwrap().0.read_to_string().unwrap(), "content");
         let sent: Vec<_> = fake.asked().iter().map(|request| request.headers.contains_key("authorization")).collect();
         assert_eq!(sent, [false, true]);
         assert!(!storage.asked()[0].headers.contains_key("authorization"));

@@ -9,7 +9,10 @@ mod config;
 mod connection;
 mod digest;
 mod docker;
+mod download;
 mod error;
+#[cfg(any(feature = "docker", feature = "kube"))]
+mod export;
 #[cfg(test)]
 mod fake;
 mod layer;
@@ -28,15 +31,19 @@ mod registries;
 mod registry;
 mod saved;
 mod store;
+mod survey;
 mod tree;
 mod unpacked;
 mod upkeep;
 
 pub use account::{Account, AccountError, account};
 pub use config::Config;
+pub(crate) use connection::machine_certificates;
 pub(crate) use docker::Lookup;
 pub use docker::{Docker, STANDS_FOR};
 pub use error::ImageError;
+#[cfg(any(feature = "docker", feature = "kube"))]
+pub(crate) use export::Downloaded;
 pub use pull::{Progress, Stage};
 pub use registries::Registries;
 pub use store::{Image, Pull, Store};

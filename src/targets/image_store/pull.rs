@@ -5,6 +5,7 @@ use super::{
     blobs::{Blobs, Failure},
     config::Config,
     digest::Digest,
+    download::Download,
     login::Login,
     manifest::{Document, Manifest, Platform, choose},
     reference::Reference,
@@ -23,7 +24,7 @@ pub struct Progress {
     pub stage: Stage,
     /// Bytes that this is done with.
     pub done: u64,
-    /// Bytes in all, as they are sent.
+    /// Bytes in all, as they are sent; 0 if that is unknown.
     pub total: u64,
 }
 
@@ -74,15 +75,14 @@ pub(super) fn pull(
     let Manifest { config, layers } = &manifest;
     let total = layers.iter().fold(config.size, |total, layer| total.saturating_add(layer.size));
     let mut received = 0;
+    progress(Progress { stage: Stage::Download, done: received, total });
     for (number, blob) in [config].into_iter().chain(layers).enumerate() {
         let came = |bytes| {
             received += bytes;
             progress(Progress { stage: Stage::Download, done: received, total });
         };
-        let ask = || registry.blob(&blob.digest).map(ureq::Body::into_reader);
-        blobs.fetch(blob, ask, came).map_err(|failure| match failure {
-            Failure::Asked(error) => error,
-            Failure::Received(error) => registry.connection.interruption(&error),
+        blobs.fetch(blob, Download::new(&registry, blob), came).map_err(|failure| match failure {
+            Failure::Received(error) => error.downcast::<ImageError>().unwrap_or_else(|error| registry.connection.interruption(&error)),
             Failure::Damaged(reason) => registry.connection.damaged(reason),
             Failure::Written(cause) => unwritable(cause),
         })?;

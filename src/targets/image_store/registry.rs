@@ -11,8 +11,9 @@ use super::{
     reference::{Reference, is_tag},
     registries::{Endpoint, Registries},
 };
+use crate::base::wait;
 use serde::Deserialize;
-use std::cell::RefCell;
+use std::{cell::RefCell, time::Duration};
 use ureq::{
     Body,
     http::{Response, StatusCode, header},
@@ -20,6 +21,20 @@ use ureq::{
 
 /// As large as registries let a manifest be.
 const MANIFEST: u64 = 4 << 20;
+/// The pauses before each further attempt after a connection broke.
+pub(super) const PAUSES: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
+
+/// Repeats a request whose connection broke.
+fn repeated<T>(request: impl Fn() -> Result<T, ImageError>) -> Result<T, ImageError> {
+    for pause in PAUSES {
+        match request() {
+            Err(ImageError::Interrupted { host }) => tracing::warn!(host, ?pause, "the connection broke; the request is repeated"),
+            result => return result,
+        }
+        wait::block(pause);
+    }
+    request()
+}
 
 /// The registry that has the images of one reference.
 pub(super) struct Registry {
@@ -37,7 +52,7 @@ impl Registry {
 
     /// The digest of what a tag means now. Docker's registry does not count this question as a pull.
     pub(super) fn digest(&self, version: &str) -> Result<Digest, ImageError> {
-        let answer = self.ask(Method::Head, &format!("manifests/{version}"), ACCEPTED)?;
+        let answer = repeated(|| self.ask(Method::Head, &format!("manifests/{version}"), ACCEPTED))?;
         let digest = answer.headers().get("docker-content-digest").and_then(|digest| Digest::parse(digest.to_str().ok()?));
         // Not all registries say it.
         digest.map_or_else(|| self.manifest(version).map(|(digest, _)| digest), Ok)
@@ -45,13 +60,7 @@ impl Registry {
 
     /// A manifest or an index, by tag or by digest.
     pub(super) fn manifest(&self, version: &str) -> Result<(Digest, Vec<u8>), ImageError> {
-        let mut answer = self.ask(Method::Get, &format!("manifests/{version}"), ACCEPTED)?;
-        let bytes = answer
-            .body_mut()
-            .with_config()
-            .limit(MANIFEST)
-            .read_to_vec()
-            .map_err(|error| self.connection.interruption(&error.into_io()))?;
+        let bytes = repeated(|| self.read_manifest(version))?;
         let digest = Digest::of(&bytes);
         if Digest::parse(version).is_some_and(|wanted| wanted != digest) {
             return Err(self.connection.damaged(format!("its manifest is not {version}")));
@@ -59,9 +68,18 @@ impl Registry {
         Ok((digest, bytes))
     }
 
-    /// The content of a blob, as it comes.
-    pub(super) fn blob(&self, digest: &Digest) -> Result<Body, ImageError> {
-        self.ask(Method::Get, &format!("blobs/{digest}"), "*/*").map(Response::into_body)
+    fn read_manifest(&self, version: &str) -> Result<Vec<u8>, ImageError> {
+        let mut answer = self.ask(Method::Get, &format!("manifests/{version}"), ACCEPTED)?;
+        let bytes = answer.body_mut().with_config().limit(MANIFEST).read_to_vec();
+        bytes.map_err(|error| self.connection.interruption(&error.into_io()))
+    }
+
+    /// Asks for a blob from `offset` on. Returns the content and the offset at which it begins: a registry may send all of it.
+    pub(super) fn blob(&self, digest: &Digest, offset: u64) -> Result<(Body, u64), ImageError> {
+        let method = if offset == 0 { Method::Get } else { Method::GetFrom(offset) };
+        let answer = self.ask(method, &format!("blobs/{digest}"), "*/*")?;
+        let start = if answer.status() == StatusCode::PARTIAL_CONTENT { offset } else { 0 };
+        Ok((answer.into_body(), start))
     }
 
     /// `error` with the tags that were perhaps meant, if it says that there is no such image.

@@ -9,15 +9,17 @@ use super::{
     pull::{Progress, Stage, pull},
     reference::Reference,
     registries::Registries,
-    tree::remove_all,
+    survey::Directories,
+    tree::{open_beneath, remove_all},
     unpacked::{Refusal, Unpacked},
 };
+use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
 use std::{
     env::consts,
     fs::{self, DirBuilder, File},
     io,
-    os::unix::fs::DirBuilderExt,
+    os::unix::fs::{DirBuilderExt, MetadataExt as _},
     path::{Path, PathBuf, absolute},
     sync::Arc,
     time::SystemTime,
@@ -53,8 +55,22 @@ pub struct Image {
     pub owners: bool,
     /// Why it is not known whether there is a newer one, where that was to be asked.
     pub unchecked: Option<String>,
+    /// The mode and owner that a container must give to these directories of the tree.
+    pub(crate) directories: Directories,
     /// Held as long as it is in use.
     _used: Arc<lock::Lock>,
+}
+
+impl Image {
+    /// The mode, uid and gid that a container sees at this path, if the image has it.
+    pub(crate) fn attributes(&self, path: &Path) -> Option<(u32, u32, u32)> {
+        if let Some(attributes) = self.directories.get(path) {
+            return Some(*attributes);
+        }
+        let opened = open_beneath(File::open(&self.tree).ok()?, path, OFlag::O_RDONLY | OFlag::O_NONBLOCK).ok()?;
+        let entry = File::from(opened).metadata().ok()?;
+        Some((entry.mode() & 0o7777, entry.uid(), entry.gid()))
+    }
 }
 
 /// A cache of images in a folder. Several processes may use it at once.
@@ -102,6 +118,26 @@ impl Store {
         let unusable = |cause| ImageError::writing(&reference, &self.directory, cause);
         self.remove_leftovers().map_err(unusable)?;
         let _pulling = lock::shared(&self.directory.join("lock")).map_err(unusable)?;
+
+        // The first attempt removes damaged layers, and the second one pulls them.
+        for _ in 0..2 {
+            let (record, unchecked) = self.resolve(&reference, policy, registries, progress)?;
+            if let Some(image) = self.unpack(&reference, record, progress)? {
+                return Ok(Image { unchecked, ..image });
+            }
+        }
+        Err(unusable(io::Error::other("its files change after they are written")))
+    }
+
+    /// The record of an image whose blobs are in the cache, and why the registry was not asked for a newer one. The caller holds the lock.
+    pub(super) fn resolve(
+        &self,
+        reference: &Reference,
+        policy: Pull,
+        registries: &Registries,
+        progress: &dyn Fn(Progress),
+    ) -> Result<(Record, Option<String>), ImageError> {
+        let unusable = |cause| ImageError::writing(reference, &self.directory, cause);
         let file = self.record_file(&reference.to_string());
         let known = self.record(&file);
         // What has a digest never changes.
@@ -117,7 +153,7 @@ impl Store {
             (None, Some(reason)) => return Err(ImageError::NotCached { reference: reference.to_string(), reason }),
             (known, None) => {
                 let before = known.as_ref().map(|known| (known.digest.clone(), known.manifest.clone()));
-                match (pull(&self.blobs(), registries, &reference, before.as_ref(), progress), known) {
+                match (pull(&self.blobs(), registries, reference, before.as_ref(), progress), known) {
                     (Ok((digest, manifest)), _) => {
                         let record = Record { reference: reference.to_string(), digest, manifest, is_saved: false };
                         self.write_record(&file, &record).map_err(unusable)?;
@@ -134,33 +170,49 @@ impl Store {
         };
         // Says when it was last used.
         File::open(&file).and_then(|file| file.set_modified(SystemTime::now())).map_err(unusable)?;
+        Ok((record, unchecked))
+    }
+
+    /// The image of a record; `None` if a layer in the cache was damaged.
+    fn unpack(&self, reference: &Reference, record: Record, progress: &dyn Fn(Progress)) -> Result<Option<Image>, ImageError> {
+        let unusable = |cause| ImageError::writing(reference, &self.directory, cause);
         let manifest = self.manifest(&record.manifest).map_err(unusable)?;
         let config = fs::read(self.blobs().path(&manifest.config.digest)).map_err(unusable)?;
         let (config, _) = Config::parse(&config).map_err(|error| unusable(error.into()))?;
+
         let done = |done, total| progress(Progress { stage: Stage::Unpack, done, total });
-        let unpacked = Unpacked::of(&self.blobs(), &record.manifest, &manifest, done).map_err(|cause| match cause {
-            Refusal::Cache(cause) => unusable(cause),
-            Refusal::Layer(cause) => match unusable(cause) {
-                ImageError::Cache { cause, .. } => ImageError::Layer { reference: reference.to_string(), reason: cause.to_string() },
-                full => full,
-            },
-        });
-        if matches!(unpacked, Err(ImageError::Layer { .. })) {
-            // The next run asks the registry again, which may have a corrected image.
-            fs::remove_file(&file).or_else(|error| if file.exists() { Err(unusable(error)) } else { Ok(()) })?;
-        }
-        let unpacked = unpacked?;
-        let (about, used) = (unpacked.about().map_err(unusable)?, unpacked.hold().map_err(unusable)?);
-        Ok(Image {
+        let unpacked = match Unpacked::of(&self.blobs(), &record.manifest, &manifest, done) {
+            Ok(unpacked) => unpacked,
+            Err(Refusal::Damaged) => return Ok(None),
+            Err(Refusal::Cache(cause)) => return Err(unusable(cause)),
+            Err(Refusal::Layer(cause)) => return Err(self.reject(reference, cause)),
+        };
+
+        let about = unpacked.about().map_err(unusable)?;
+        let used = unpacked.hold().map_err(unusable)?;
+        Ok(Some(Image {
             reference: record.reference,
             digest: record.digest.to_string(),
             is_saved: record.is_saved,
             tree: unpacked.root(),
             config,
             owners: about.owners,
-            unchecked,
+            unchecked: None,
+            directories: about.directories,
             _used: Arc::new(used),
-        })
+        }))
+    }
+
+    /// The error for a layer that cannot be unpacked. The next run asks the registry again, which may have a corrected image.
+    fn reject(&self, reference: &Reference, cause: io::Error) -> ImageError {
+        let cause = match ImageError::writing(reference, &self.directory, cause) {
+            ImageError::Cache { cause, .. } => cause,
+            full => return full,
+        };
+        match fs::remove_file(self.record_file(&reference.to_string())) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => ImageError::writing(reference, &self.directory, error),
+            _ => ImageError::Layer { reference: reference.to_string(), reason: cause.to_string() },
+        }
     }
 
     /// Removes what killed processes left, unless a pull is running.
@@ -190,7 +242,9 @@ impl Store {
         let record: Record = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
         let manifest = self.manifest(&record.manifest).ok()?;
         let blobs = self.blobs();
-        (blobs.has(&manifest.config) && manifest.layers.iter().all(|layer| blobs.has(layer))).then_some(record)
+        // The layers are checked when they are read.
+        let is_described = blobs.is_intact(&record.manifest) && blobs.is_intact(&manifest.config.digest);
+        (is_described && manifest.layers.iter().all(|layer| blobs.has(layer))).then_some(record)
     }
 
     pub(super) fn write_record(&self, file: &Path, record: &Record) -> io::Result<()> {
@@ -354,6 +408,31 @@ mod tests {
         }
         fake.serve(&format!("/v2/x/y/blobs/{digest}"), &file("text"));
         assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()), "text");
+    }
+
+    #[test]
+    fn a_changed_tree_is_unpacked_again_without_a_registry() {
+        let (fake, (_folder, store)) = (Fake::start(), cache());
+        fake.push("x/y", "1", &[file("text")]);
+        let tree = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap().tree;
+        fs::remove_file(tree.join("file")).unwrap();
+        assert_eq!(content(&get(&store, Pull::Never, &mirrored(&fake.host)).unwrap()), "text");
+    }
+
+    #[test]
+    fn each_damaged_blob_of_the_cache_is_pulled_again() {
+        let (fake, (folder, store)) = (Fake::start(), cache());
+        fake.push("x/y", "1", &[file("text")]);
+        let tree = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap().tree;
+        let blobs: Vec<_> = fs::read_dir(folder.path().join("cache/blobs")).unwrap().map(|blob| blob.unwrap().path()).collect();
+        assert_eq!(blobs.len(), 3);
+        for blob in blobs {
+            let intact = fs::read(&blob).unwrap();
+            fs::write(&blob, vec![0; intact.len()]).unwrap();
+            remove_all(&tree).unwrap();
+            assert_eq!(content(&get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap()), "text");
+            assert_eq!(fs::read(&blob).unwrap(), intact);
+        }
     }
 
     #[test]

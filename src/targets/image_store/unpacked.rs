@@ -6,6 +6,7 @@ use super::{
     layer::{Limits, unpack},
     lock,
     manifest::Manifest,
+    survey::{Directories, fingerprint, make_removable},
     tree::{Tree, remove_all},
 };
 use nix::unistd::geteuid;
@@ -26,6 +27,12 @@ pub(super) struct About {
     /// Whether every file has its owner.
     pub(super) owners: bool,
     pub(super) bytes: u64,
+    /// The directories that have another owner or mode in the image than in the tree.
+    #[serde(default)]
+    pub(super) directories: Directories,
+    /// Of the tree as it was written. Earlier versions wrote none.
+    #[serde(default)]
+    fingerprint: Option<Digest>,
 }
 
 /// Why an image is not unpacked.
@@ -34,6 +41,8 @@ pub(super) enum Refusal {
     Cache(io::Error),
     /// A layer cannot be unpacked.
     Layer(io::Error),
+    /// A layer in the cache was damaged, and has been removed.
+    Damaged,
 }
 
 impl From<io::Error> for Refusal {
@@ -49,8 +58,17 @@ impl Unpacked {
         let unpacked = Self(blobs.cache.join("trees").join(&name));
         let _lock = lock::exclusive(&blobs.cache.join("locks").join(&name))?;
         if unpacked.0.exists() {
-            return Ok(unpacked);
+            // A run that uses it has accepted it, and would lose its files.
+            if unpacked.is_as_written() || unpacked.is_in_use()? {
+                return Ok(unpacked);
+            }
+            tracing::warn!(tree = name, "an unpacked image was changed, and is unpacked again");
+            unpacked.remove(blobs.cache)?;
         }
+        if !blobs.check(&manifest.layers)? {
+            return Err(Refusal::Damaged);
+        }
+
         let part = TempDir::new_in(blobs.cache.join("partial"))?;
         let root = part.path().join("root");
         fs::create_dir(&root)?;
@@ -63,12 +81,21 @@ impl Unpacked {
             done += layer.size;
             progress(done, total);
         }
-        let about = About { owners: tree.finish()?, bytes: Limits::default().bytes - left.bytes };
+
+        let owners = tree.finish()?;
+        let directories = make_removable(&root)?;
+        let about = About { owners, bytes: Limits::default().bytes - left.bytes, directories, fingerprint: Some(fingerprint(&root)?) };
         fs::write(part.path().join("about.json"), serde_json::to_vec(&about).map_err(io::Error::from)?)?;
         fs::rename(part.path(), &unpacked.0)?;
         // It is not where it was made, so there is nothing to remove.
         let _ = part.keep();
         Ok(unpacked)
+    }
+
+    /// An archive of the cache may have dropped owners and files.
+    fn is_as_written(&self) -> bool {
+        let Ok(About { fingerprint: Some(written), .. }) = self.about() else { return false };
+        fingerprint(&self.root()).is_ok_and(|found| found == written)
     }
 
     /// All that are in the cache.
@@ -100,10 +127,10 @@ impl Unpacked {
         Ok(lock::try_exclusive(&self.0.join("used"))?.is_none())
     }
 
-    /// Removes it. Nobody may look for images meanwhile.
-    pub(super) fn remove(self, cache: &Path) -> io::Result<()> {
+    /// Removes it. No other process may look for this image meanwhile.
+    pub(super) fn remove(&self, cache: &Path) -> io::Result<()> {
         // First out of the way, because half a tree must not be taken for a whole one.
-        let away = cache.join("partial").join(self.0.file_name().unwrap_or_default());
+        let away = TempDir::new_in(cache.join("partial"))?.keep();
         fs::rename(&self.0, &away)?;
         // What belongs to users of another namespace is left to a run there.
         let _ = remove_all(&away);

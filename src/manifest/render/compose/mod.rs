@@ -78,6 +78,8 @@ use std::{
     path::{Path, PathBuf},
 };
 pub(crate) use storage::{CONTAINER_LAYER, has_owner_of_image, keep_anonymous_volumes, with_image_volumes};
+#[cfg(target_os = "linux")]
+pub(crate) use storage::{directory_of_image, prepares_volume};
 pub(crate) use volume_names::with_claim_names_of;
 pub(crate) use words::in_compose_words;
 

@@ -121,6 +121,20 @@ pub(crate) fn has_owner_of_image(service: &Object) -> bool {
     service.is_of_compose() && list(&service.json, &format!("{POD}/initContainers")).iter().any(|init| init["name"] == NEW_VOLUME)
 }
 
+/// Whether this container of a pod is one of ours, which prepares a volume. Docker needs no tool of the image for that.
+#[cfg(target_os = "linux")]
+pub(crate) fn prepares_volume(pod: &Value, container: &Value) -> bool {
+    let name = text(container, "/name");
+    let is_init = list(pod, "/spec/initContainers").contains(container);
+    pod["metadata"]["labels"][super::SERVICE].is_string() && is_init && (name == NEW_VOLUME || name.starts_with("copy-"))
+}
+
+/// The directory of the image whose owner and mode such a container reads.
+#[cfg(target_os = "linux")]
+pub(crate) fn directory_of_image(container: &Value) -> Option<&Path> {
+    container["command"][3].as_str().map(Path::new)
+}
+
 /// Whether Redis depends on the owner of a new volume: it has a `user`, or root lacks a capability.
 fn depends_on_owner(deployment: &Object, redis: &Redis) -> bool {
     let has = |name: &str| Workload::of(deployment).is_some_and(|pod| pod.containers().all(|container| container.has_capability(name)));

@@ -10,15 +10,15 @@ use super::{
     store::Store,
 };
 use crate::{
-    manifest::{ImageRef, ObjectKey, defaults},
+    manifest::{ObjectKey, defaults},
     targets::{
         ContainerRef, Skip, TargetError,
-        image::Programs,
-        image_store::Pull,
+        image::{Programs, pull_policy},
         links::Cuts,
         local::runtime::{Isolation, Network},
     },
 };
+use futures::future::join_all;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,18 +58,12 @@ impl Cluster {
         *self.skip.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Pulls the images of a pod, each by its policy, where this run has registries.
+    /// Pulls the images of a pod side by side, each by its policy, where this run has registries.
     pub(super) async fn fetch_images(&self, pod: &Value) {
-        for container in ["/initContainers", "/containers"].into_iter().flat_map(|field| json::list(pod, field)) {
-            let policy = match (text(container, "/imagePullPolicy"), text(container, "/image")) {
-                ("Always", _) => Pull::Always,
-                ("Never", _) => Pull::Never,
-                // What the API server fills in.
-                ("", image) if ImageRef::parse(image).is_latest() => Pull::Always,
-                _ => Pull::IfNotPresent,
-            };
-            self.options.programs.fetch(text(container, "/image"), policy).await;
-        }
+        let containers = ["/initContainers", "/containers"].into_iter().flat_map(|field| json::list(pod, field));
+        let pulls: Vec<_> =
+            containers.map(|container| self.options.programs.fetch(text(container, "/image"), pull_policy(container))).collect();
+        join_all(pulls).await;
     }
 
     /// An empty cluster with its nodes, namespaces and classes.

@@ -98,11 +98,9 @@ impl Target for LocalTarget {
         if objects.iter().any(|object| object.kind() == "NetworkPolicy") {
             self.capability(Capability::NetworkPolicies).await?;
         }
-        for object in objects {
-            if let Some(spec) = fields::pod_spec(object.kind()).and_then(|pointer| object.json.pointer(pointer)) {
-                self.cluster.fetch_images(spec).await;
-            }
-        }
+        let pods = objects.iter().filter_map(|object| object.json.pointer(fields::pod_spec(object.kind())?));
+        let pulls: Vec<_> = pods.map(|pod| self.cluster.fetch_images(pod)).collect();
+        futures::future::join_all(pulls).await;
         let _all_or_nothing = self.cluster.gate.write().await;
         let applied = apply::apply(&self.cluster, objects)?;
         self.cluster.enforce_policies().await?;

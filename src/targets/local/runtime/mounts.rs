@@ -4,6 +4,7 @@ use super::{
     Mount,
     plan::{Overlay, Plan},
 };
+use crate::targets::image::skeleton::below_root;
 use nix::{
     mount::{MntFlags, MsFlags, mount, umount2},
     sys::statvfs::{FsFlags, statvfs},
@@ -11,7 +12,7 @@ use nix::{
 };
 use std::{
     fs, io,
-    os::unix::fs::symlink,
+    os::unix::fs::{PermissionsExt as _, lchown, symlink},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -36,7 +37,10 @@ fn doing<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> io::E
 pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     let root = &plan.root;
     match &plan.overlay {
-        Some(overlay) => overlaid(overlay, root)?,
+        Some(overlay) => {
+            overlaid(overlay, root)?;
+            restore_directories(plan)?;
+        }
         None => bind(root, root, false)?,
     }
     for Mount { source, target, read_only } in &plan.binds {
@@ -127,6 +131,16 @@ fn overlaid(overlay: &Overlay, root: &Path) -> io::Result<()> {
             }
             fs::create_dir(&path).map_err(doing(format!("making /{name}")))?;
         }
+    }
+    Ok(())
+}
+
+/// In the cache these directories belong to the user, who must be able to remove them. The container gets them as its image has them.
+fn restore_directories(plan: &Plan) -> io::Result<()> {
+    for (path, (mode, uid, gid)) in &plan.spec.root.directories {
+        let place = plan.root.join(below_root(path));
+        let restored = lchown(&place, Some(*uid), Some(*gid)).and_then(|()| fs::set_permissions(&place, fs::Permissions::from_mode(*mode)));
+        restored.map_err(doing(format!("giving {} its owner", path.display())))?;
     }
     Ok(())
 }

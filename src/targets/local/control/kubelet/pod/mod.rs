@@ -52,6 +52,15 @@ pub(super) enum Role {
 /// When the pod's containers must have ended; `None` while it lives.
 pub(super) type Stop = watch::Receiver<Option<Instant>>;
 
+/// What a container of the pod runs on.
+fn image_of(cluster: &Cluster, pod: &Value, container: &Value) -> Result<Image, Unsupported> {
+    let image = cluster.programs().image(text(container, "/image"))?;
+    if !crate::manifest::compose::prepares_volume(pod, container) {
+        return Ok(image);
+    }
+    Ok(image.with_tools(crate::manifest::compose::directory_of_image(container)))
+}
+
 /// Brings the pod to life and stays with it until it is gone from its node.
 pub(super) async fn run(cluster: Arc<Cluster>, pod: Arc<Value>, runtime: Arc<PodRuntime>) {
     cluster.fetch_images(&pod["spec"]).await;
@@ -83,8 +92,7 @@ pub(super) struct Worker {
 impl Worker {
     fn new(cluster: Arc<Cluster>, pod: &Value, runtime: Arc<PodRuntime>) -> Self {
         let all = || list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
-        let images: BTreeMap<_, _> =
-            all().map(|spec| (text(spec, "/name").to_owned(), cluster.programs().image(text(spec, "/image")))).collect();
+        let images: BTreeMap<_, _> = all().map(|spec| (text(spec, "/name").to_owned(), image_of(&cluster, pod, spec))).collect();
         let mains = || list(pod, "/spec/containers").iter().map(|spec| text(spec, "/name"));
         let without: Vec<String> = mains().filter(|name| images.get(*name).is_some_and(Result::is_err)).map(str::to_owned).collect();
         // As long as one of them runs the pod is worth having.

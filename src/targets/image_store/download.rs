@@ -1,0 +1,142 @@
+//! The download of one blob, which goes on where a broken connection left it.
+
+use super::{
+    ImageError,
+    manifest::Descriptor,
+    registry::{PAUSES, Registry},
+};
+use crate::base::wait;
+use std::io::{self, Read};
+use ureq::BodyReader;
+
+/// The content of a blob. Each error of `read` holds an [`ImageError`].
+pub(super) struct Download<'a> {
+    registry: &'a Registry,
+    blob: &'a Descriptor,
+    body: Option<BodyReader<'static>>,
+    received: u64,
+}
+
+impl<'a> Download<'a> {
+    /// Sends no request yet.
+    pub(super) fn new(registry: &'a Registry, blob: &'a Descriptor) -> Self {
+        Self { registry, blob, body: None, received: 0 }
+    }
+
+    /// Asks for the bytes that are missing.
+    fn connect(&self) -> Result<BodyReader<'static>, ImageError> {
+        let (body, start) = self.registry.blob(&self.blob.digest, self.received)?;
+        let mut body = body.into_reader();
+        let mut known = body.by_ref().take(self.received - start);
+        io::copy(&mut known, &mut io::sink()).map_err(|error| self.registry.connection.interruption(&error))?;
+        Ok(body)
+    }
+
+    /// One attempt. It keeps the connection only if that gave bytes.
+    fn read_once(&mut self, buffer: &mut [u8]) -> Result<usize, ImageError> {
+        let mut body = match self.body.take() {
+            Some(body) => body,
+            None => self.connect()?,
+        };
+        let length = loop {
+            match body.read(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                // Only the end of the response is missing. The digest decides.
+                Err(_) if self.received >= self.blob.size => break 0,
+                read => break read.map_err(|error| self.registry.connection.interruption(&error))?,
+            }
+        };
+        if length > 0 {
+            self.received += length as u64;
+            self.body = Some(body);
+        }
+        Ok(length)
+    }
+
+    /// Whether another connection may bring more than this attempt did.
+    fn may_resume(&self, attempt: &Result<usize, ImageError>) -> bool {
+        match attempt {
+            // A response without a length does not show that it was cut.
+            Ok(length) => *length == 0 && self.received < self.blob.size,
+            Err(ImageError::Interrupted { .. }) => true,
+            // A host that has sent nothing yet is down, and is waited for once.
+            Err(ImageError::Silent { .. } | ImageError::Unreachable { .. }) => self.received > 0,
+            Err(_) => false,
+        }
+    }
+}
+
+impl Read for Download<'_> {
+    /// Each call has all attempts, so a download that makes progress never gives up.
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut attempt = self.read_once(buffer);
+        for pause in PAUSES {
+            if !self.may_resume(&attempt) {
+                break;
+            }
+            tracing::warn!(blob = %self.blob.digest, received = self.received, ?pause, "the download broke, and is resumed");
+            wait::block(pause);
+            attempt = self.read_once(buffer);
+        }
+        attempt.map_err(io::Error::other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::targets::image_store::{
+        Registries,
+        digest::Digest,
+        fake::{Fake, Request},
+        login::Login,
+        reference::Reference,
+    };
+    use rstest::rstest;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    const CONTENT: &[u8] = b"0123456789";
+
+    fn download(fake: &Fake) -> io::Result<Vec<u8>> {
+        let reference = Reference::parse(&format!("{}/x:1", fake.host)).unwrap();
+        let registry = Registry::new(&Registries::default(), &reference, Login::default()).unwrap();
+        let blob = serde_json::from_value(serde_json::json!({ "digest": Digest::of(CONTENT), "size": CONTENT.len() })).unwrap();
+        let mut content = Vec::new();
+        Download::new(&registry, &blob).read_to_end(&mut content)?;
+        Ok(content)
+    }
+
+    fn offset(request: &Request) -> usize {
+        request.headers.get("range").map_or(0, |range| range.trim_start_matches("bytes=").trim_end_matches('-').parse().unwrap())
+    }
+
+    #[rstest]
+    fn a_download_that_makes_progress_is_resumed_however_often_it_breaks(#[values(1, 4, 9)] piece: usize) {
+        let fake = Fake::start();
+        fake.answers(move |request| {
+            let rest = &CONTENT[offset(request)..];
+            Some((206, vec![("Content-Length", rest.len().to_string())], rest[..piece.min(rest.len())].to_vec()))
+        });
+        assert_eq!(download(&fake).unwrap(), CONTENT);
+        assert_eq!(Vec::from_iter(fake.asked().iter().map(offset)), Vec::from_iter((0..CONTENT.len()).step_by(piece)));
+    }
+
+    #[test]
+    fn a_registry_that_ignores_the_range_sends_all_again() {
+        let (fake, requests) = (Fake::start(), AtomicUsize::new(0));
+        fake.answers(move |_| {
+            let length = if requests.fetch_add(1, Ordering::Relaxed) == 0 { 5 } else { CONTENT.len() };
+            Some((200, vec![("Content-Length", CONTENT.len().to_string())], CONTENT[..length].to_vec()))
+        });
+        assert_eq!(download(&fake).unwrap(), CONTENT);
+    }
+
+    #[test]
+    fn a_download_without_progress_is_given_up() {
+        let fake = Fake::start();
+        fake.answers(|_| Some((200, vec![("Content-Length", CONTENT.len().to_string())], CONTENT[..5].to_vec())));
+        let error = download(&fake).unwrap_err().downcast::<ImageError>().unwrap();
+        assert!(matches!(error, ImageError::Interrupted { .. }), "{error}");
+        assert_eq!(fake.lines().len(), 1 + PAUSES.len());
+    }
+}
