@@ -26,6 +26,9 @@ options:
         nodeFilters: ["server:*"]
       - arg: --kube-controller-manager-arg=node-monitor-grace-period=16s
         nodeFilters: ["server:*"]
+      # A pod whose claim got its class while it was being scheduled would wait five minutes for another try.
+      - arg: --kube-scheduler-arg=pod-max-in-unschedulable-pods-duration=20s
+        nodeFilters: ["server:*"]
       # The nodes share this machine's disk. When it is well filled, a kubelet would delete imported images, which no registry has.
       - arg: --kubelet-arg=image-gc-high-threshold=100
         nodeFilters: ["server:*", "agent:*"]

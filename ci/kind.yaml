@@ -26,7 +26,7 @@ kubeadmConfigPatches:
         # At the usual 20 requests a second, claims and endpoints wait while other scenarios come and go.
         kube-api-qps: "200"
         kube-api-burst: "300"
-    # A pod whose claim got its class while it was being scheduled would wait five minutes for another try. A later version may not know it.
+    # A pod whose claim got its class while it was being scheduled would wait five minutes for another try. Deprecated; 1.37 still has it.
     scheduler:
       extraArgs:
         leader-elect: "false"
@@ -59,6 +59,8 @@ kubeadmConfigPatches:
       extraArgs:
         - name: leader-elect
           value: "false"
+        - name: pod-max-in-unschedulable-pods-duration
+          value: "20s"
 # From 2.3 on containerd counts every container's processor time each second, for a kubelet that asks for it, which none here does: that was
 # a quarter of what the idle cluster took. Earlier versions pass over settings that they do not know.
 # Nor does containerd sync its database, or run kind's script for each container, which only gives it the node's product name.

@@ -7,14 +7,10 @@ use super::{
     target::with_registries,
 };
 use crate::{
-    base::{time::written, trust::Trust},
-    manifest::{
-        ChartOptions, LoadOptions, Roles, Workload,
-        applications::{RunApplications, Workers},
-        inventory::Inventory,
-    },
+    base::time::written,
+    config_file::Config,
     report::{Event, size},
-    scenario::selection::problem_of,
+    scenario::selection::Selection,
     targets::{
         image::{Programs, cache, is_without_registries},
         image_store::{Pull, Removal, Store},
@@ -23,8 +19,9 @@ use crate::{
 };
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use futures::future::join_all;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     io,
     path::{Path, PathBuf},
@@ -39,6 +36,9 @@ use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};
 Examples:
   # Pull all images of your manifests, to test them without a network later
   redis-conformance images pull path/to/k8s
+
+  # Pull all that the guarantees of a system need
+  redis-conformance images pull mcp
 
   # Load an image that was built on another machine
   ssh build.example docker save shop/redis:dev | redis-conformance images load -
@@ -60,8 +60,10 @@ pub(super) enum Action {
     Ls,
     /// Pull images, or newer versions of them, into the cache.
     Pull {
-        /// Image such as valkey/valkey:8-alpine, or an existing path to manifests, for all images that a test of them needs.
-        #[arg(value_name = "IMAGE|PATH", required = true)]
+        /// Image such as valkey/valkey:8-alpine, or a system or a path to manifests, for all images that a test of them needs.
+        ///
+        /// If a system has the name of an image, name the image with its tag.
+        #[arg(value_name = "IMAGE|SYSTEM|PATH", required = true)]
         names: Vec<String>,
     },
     /// Load images from an archive of `docker save`, such as those that no registry has.
@@ -125,10 +127,11 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
     }
     let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
     let (events, receiver) = unbounded_channel();
-    let programs = with_registries(&arguments.config()?, events.clone())?;
+    let config = arguments.config()?;
+    let programs = with_registries(&config, events.clone())?;
     let progress = shown(&runtime, receiver, arguments.color)?;
     let cancel = cancelled_by_signals(&runtime, &events)?;
-    let pulled = runtime.block_on(cancel.run_until_cancelled(pulled(names, &programs)));
+    let pulled = runtime.block_on(cancel.run_until_cancelled(pulled(names, &config, &programs)));
     send(&events, Event::RunFinished);
     if progress.join().is_err() {
         tracing::debug!("the progress thread panicked, which the panic hook has told");
@@ -151,36 +154,33 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
 }
 
 /// Each image that the names stand for, and what came of it.
-async fn pulled(names: &[String], programs: &Programs) -> Result<BTreeMap<String, Option<Result<String, String>>>, Problem> {
-    let (mut pulled, options) = (BTreeMap::new(), LoadOptions::new(ChartOptions::default(), Trust::inherited()));
+async fn pulled(
+    names: &[String],
+    config: &Config,
+    programs: &Programs,
+) -> Result<BTreeMap<String, Option<Result<String, String>>>, Problem> {
+    let mut all = BTreeSet::new();
     for name in names {
-        for image in images(name, None, &options).await? {
-            programs.fetch(&image, Pull::Always).await;
-            pulled.insert(image.clone(), programs.fetched(&image));
-        }
+        all.extend(images(name, config).await?);
     }
-    Ok(pulled)
+    join_all(all.iter().map(|image| programs.fetch(image, Pull::Always))).await;
+    Ok(all.iter().map(|image| (image.clone(), programs.fetched(image))).collect())
 }
 
-/// The images of the manifests at a path, as far as a test of them needs them; what is no path is an image.
-pub(super) async fn images(name: &str, applications: Option<&RunApplications>, options: &LoadOptions) -> Result<Vec<String>, Problem> {
+/// The images that a test of a system or a path needs. Any other name is that of an image.
+async fn images(name: &str, config: &Config) -> Result<Vec<String>, Problem> {
     let path = Path::new(name);
-    if !path.exists() {
+    let is_system = config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
+    if !is_system && !path.exists() {
         let is_path = name.starts_with(['.', '/']) || path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml");
         return if is_path { Err(Problem::usage(format!("{name} does not exist"))) } else { Ok(vec![name.to_owned()]) };
     }
-    let mut images = Vec::new();
-    for deployment in Inventory::of(&[path.to_owned()], options).await.map_err(problem_of)?.deployments {
-        let (set, _) = deployment.loaded.map_err(problem_of)?;
-        let needed = applications.map_or_else(|| set.relevant(&Roles::of(&set)).set, |request| Workers::find(&set, request).set);
-        let containers = needed.objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers());
-        images.extend(
-            containers
-                .filter(|_| !deployment.redis.is_empty())
-                .filter_map(|container| Some(container.json.get("image")?.as_str()?.to_owned())),
-        );
+
+    let needed = Selection::of_name(name).images(config).await?;
+    match needed.unreadable.into_iter().next() {
+        Some(error) => Err(anyhow::Error::new(error).into()),
+        None => Ok(needed.images.into_keys().collect()),
     }
-    Ok(images)
 }
 
 /// Takes the images of an archive into the cache.

@@ -2,9 +2,9 @@
 
 use super::{
     Arguments, Command, Problem,
-    images::images as images_of,
     own_code::forward,
-    target::check_docker_host,
+    progress::{send, shown},
+    target::{check_docker_host, supplier},
     what::{EVIDENCE, What},
 };
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     config_file,
     config_file::Config,
     manifest,
-    report::{ColorWhen, Style},
+    report::{ColorWhen, Event, Style},
     scenario::{
         protocol::Request,
         selection::{Selection, home},
@@ -21,18 +21,17 @@ use crate::{
     targets::{
         docker,
         docker::{ContainerCommand, NodeImage},
-        image::is_without_registries,
+        image::{Programs, is_without_registries, supply::Delivery},
     },
     verdicts::Exit,
 };
 use anyhow::Context as _;
 use std::{
-    collections::BTreeSet,
     env, fs, io,
     path::{Path, PathBuf},
     process::ExitCode,
 };
-use tokio::runtime::Builder;
+use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};
 
 /// Runs the command of this process in Docker.
 pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
@@ -50,9 +49,9 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
         container_command.arguments.extend(["--color".into(), "always".into()]);
     }
     container_command.arguments.extend(env::args_os().skip(1));
-    if !is_without_registries() {
-        container_command.images = images(&config, selection)?;
-    }
+    let delivery = if is_without_registries() { Delivery::default() } else { get_images(&config, selection, arguments.color)? };
+    container_command.images = delivery.of_docker;
+    container_command.reads.extend(delivery.files);
     if selection.reads_standard_input() {
         container_command.input = manifest::standard_input().context("standard input cannot be read")?;
     }
@@ -75,7 +74,7 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
     let is_cargo_test = matches!(&arguments.command, Command::Verify(verify) if verify.is_cargo_test());
     let image = if is_cargo_test || !rust_steps().is_empty() { NodeImage::OfTestProgram } else { NodeImage::OfVersion };
     let conversation = is_fixture.then(forward::conversation).transpose()?;
-    let code = docker::run_in(image, &container_command, conversation).map_err(anyhow::Error::from)?;
+    let code = docker::run_in(image, &container_command, &delivery.environment, conversation).map_err(anyhow::Error::from)?;
     Ok(code.unwrap_or_else(|| Exit::Interrupted.into()))
 }
 
@@ -94,20 +93,28 @@ fn fetch_evidence(container_command: &mut ContainerCommand, what: &What) -> anyh
     Ok(())
 }
 
-/// The images of the manifests that the command is about. What is wrong with those, the command itself says.
-fn images(config: &Config, what: &Selection) -> Result<Vec<String>, Problem> {
-    let runtime = Builder::new_current_thread().enable_all().build().context("the asynchronous runtime does not start")?;
-    let mut images = BTreeSet::new();
-    let named = what.names_given();
-    let systems = config.systems.sources.keys().filter(|name| named.is_empty() || named.contains(name));
-    let all: Vec<Selection> = systems.flat_map(|name| what.with_variants(name, config)).chain([what.clone()]).collect();
-    for (path, options) in all.iter().flat_map(|one| one.manifests().map(move |path| (path, one.load_options(config)))) {
-        match runtime.block_on(images_of(&path.to_string_lossy(), what.run_applications().as_ref(), &options)) {
-            Ok(named) => images.extend(named),
-            Err(problem) => tracing::debug!(problem = problem.describe(), "no image of Docker goes along"),
+/// Gets the images that the command needs, and shows the progress. The command itself says what is wrong with the manifests.
+fn get_images(config: &Config, what: &Selection, color: ColorWhen) -> Result<Delivery, Problem> {
+    docker::check().map_err(anyhow::Error::from)?;
+    let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
+    let needed = match runtime.block_on(what.images(config)) {
+        Ok(needed) => needed.images,
+        Err(problem) => {
+            tracing::debug!(problem = problem.describe(), "no image goes along");
+            return Ok(Delivery::default());
         }
+    };
+    let programs = Programs::new(config.built_ins, &config.images);
+    let images = needed.into_iter().filter(|(image, _)| programs.needs_pull(image)).collect();
+
+    let (events, receiver) = unbounded_channel();
+    let progress = shown(&runtime, receiver, color)?;
+    let delivery = runtime.block_on(supplier(config, events.clone()).deliver(images));
+    send(&events, Event::RunFinished);
+    if progress.join().is_err() {
+        tracing::debug!("the progress thread panicked, which the panic hook has told");
     }
-    Ok(images.into_iter().collect())
+    Ok(delivery?)
 }
 
 /// The files and folders that the command reads.

@@ -27,6 +27,8 @@ pub(crate) struct BuiltIn {
     /// The topics of its steps, with paths below `src/systems/`.
     pub(crate) topics: &'static [Topic],
     pub(crate) servers: &'static [ExampleServer],
+    /// The published images that its steps start beside the manifests.
+    pub(crate) backend_images: &'static [&'static str],
     pub(crate) mutants: &'static [&'static [Mutant]],
     /// Which mutants of the generic features `mutate` tries on its manifests by default.
     pub(crate) generic_mutants: GenericMutants,
@@ -78,6 +80,7 @@ impl BuiltIn {
             files: &[],
             topics: &[],
             servers: &[],
+            backend_images: &[],
             mutants: &[],
             generic_mutants: GenericMutants::None,
             tour: &[],

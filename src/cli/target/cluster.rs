@@ -7,7 +7,7 @@ use crate::{
     scenario::case::Provider,
     targets::{
         Target, TargetError,
-        image::{CLIENT_IMAGE, Programs, Replacement},
+        image::{CLIENT_IMAGE, Programs, Replacement, supply::Supplier},
         kube::{
             Access, Cluster, Journal, source,
             source::{Existing, Made, Maker, Source},
@@ -33,6 +33,7 @@ pub(in crate::cli) struct Shared {
     keep: bool,
     needs_few_nodes: AtomicBool,
     programs: Programs,
+    supplier: Arc<Supplier>,
     state: OnceCell<State>,
 }
 
@@ -47,9 +48,16 @@ pub(super) fn maker(place: &Place) -> Maker {
 }
 
 impl Shared {
-    pub(super) fn new(place: &Place, config: &Config, keep: bool) -> Self {
+    pub(super) fn new(place: &Place, config: &Config, keep: bool, supplier: Supplier) -> Self {
         let programs = Programs::new(config.built_ins, &config.images);
-        Self { place: place.clone(), keep, needs_few_nodes: AtomicBool::new(false), programs, state: OnceCell::new() }
+        Self {
+            place: place.clone(),
+            keep,
+            needs_few_nodes: AtomicBool::new(false),
+            programs,
+            supplier: Arc::new(supplier),
+            state: OnceCell::new(),
+        }
     }
 
     fn cluster(&self) -> Result<&Arc<Cluster>, TargetError> {
@@ -67,7 +75,7 @@ impl Shared {
         }
         let own = || format!("redis-conformance-{}", run.rsplit_once('-').map_or(run, |(_, last)| last));
         let name = self.place.cluster_name.clone().unwrap_or_else(own);
-        let made = Made::named(maker(&self.place), name, self.keep, folder.to_path_buf())?;
+        let made = Made::named(maker(&self.place), name, self.keep, folder.to_path_buf())?.with_supplier(Arc::clone(&self.supplier));
         // A cluster that is kept may serve any later run.
         Ok(Arc::new(if self.needs_few_nodes.load(Ordering::Relaxed) && !self.keep { made.with_few_nodes() } else { made }))
     }

@@ -34,10 +34,19 @@ const NODES: usize = 5;
 /// When images cannot be kept.
 pub(in crate::cli) fn with_registries(config: &Config, events: UnboundedSender<Event>) -> Result<Programs, Problem> {
     let (registries, limit) = (config.registries.registries(), config.registries.cache_limit.as_u64());
-    let listener = move |image: &str, progress| send(&events, Event::ImageComes { image: image.to_owned(), progress });
     let programs = image::cache()
-        .and_then(|cache| Programs::new(config.built_ins, &config.images).with_registries(&cache, registries, limit, Box::new(listener)));
+        .and_then(|cache| Programs::new(config.built_ins, &config.images).with_registries(&cache, registries, limit, listener(events)));
     Ok(programs.map_err(|error| anyhow::Error::from(error).context("the folder for images cannot be used"))?)
+}
+
+/// The source of images for the targets that run in Docker.
+#[cfg(any(feature = "docker", feature = "kube"))]
+pub(in crate::cli) fn supplier(config: &Config, events: UnboundedSender<Event>) -> image::supply::Supplier {
+    image::supply::Supplier::new(config.registries.registries(), config.registries.cache_limit.as_u64(), listener(events))
+}
+
+fn listener(events: UnboundedSender<Event>) -> image::Listener {
+    Box::new(move |image: &str, progress| send(&events, Event::ImageComes { image: image.to_owned(), progress }))
 }
 
 /// This machine: a cluster of its own for each scenario.

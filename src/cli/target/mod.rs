@@ -16,6 +16,8 @@ use crate::{
     targets::local::node,
 };
 use clap::Args;
+#[cfg(feature = "docker")]
+pub(super) use local::supplier;
 pub(super) use local::with_registries;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;
@@ -151,7 +153,7 @@ impl Place {
 pub(super) fn provider(place: &Place, config: &Config, keep: bool, events: UnboundedSender<Event>) -> Result<Arc<dyn Provider>, Problem> {
     #[cfg(feature = "kube")]
     if !place.is_local() {
-        return Ok(Arc::new(cluster::Shared::new(place, config, keep)));
+        return Ok(Arc::new(cluster::Shared::new(place, config, keep, local::supplier(config, events))));
     }
     let _only_clusters_are_kept = (place, keep);
     Ok(Arc::new(local::Local::new(config, events)?))

@@ -40,6 +40,8 @@ pub(crate) enum Property {
     DisturbsCluster,
     /// It may start more pods than the manifests have.
     MayAddPods,
+    /// It may start a backend of a built-in system, whose image is in no manifest.
+    StartsBackend,
     /// It may apply objects that no manifest has. After it, the dry run calls none missing.
     MayAddObjects,
 

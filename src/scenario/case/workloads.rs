@@ -19,6 +19,11 @@ impl Case {
 
     /// The workloads that it may start if it deploys this set, as a report calls them.
     pub(crate) async fn started(&self, set: &ManifestSet) -> Vec<String> {
+        self.deployed(set).await.iter().filter(|object| object.starts_pods()).map(Object::subject).collect()
+    }
+
+    /// The objects that it may run if it deploys this set.
+    pub(crate) async fn deployed(&self, set: &ManifestSet) -> Vec<Object> {
         let roles = Roles::of(set);
         let mut left_out = self.not_started(set);
         if let Some(system) = self.built_in() {
@@ -32,6 +37,7 @@ impl Case {
             let workers = self.subject.workers().await;
             objects.extend(workers.set.objects.iter().filter(|object| workers.starts(object.name())).cloned());
         }
-        objects.iter().filter(|object| object.starts_pods() && !left_out.contains(&object.key())).map(Object::subject).collect()
+        objects.retain(|object| !left_out.contains(&object.key()));
+        objects
     }
 }

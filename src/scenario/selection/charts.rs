@@ -7,7 +7,7 @@ use crate::{
 };
 use std::path::PathBuf;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Charts {
     pub(crate) set: Vec<String>,
     pub(crate) chart_version: Option<String>,

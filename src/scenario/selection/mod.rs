@@ -3,6 +3,7 @@
 mod charts;
 mod choice;
 pub(crate) mod home;
+mod images;
 mod subjects;
 mod systems;
 

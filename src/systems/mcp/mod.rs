@@ -18,6 +18,7 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
         ("Tenants of MCP servers", &["mcp/steps/tenants/"]),
     ],
     servers: &[SERVER, OBJECT_STORE],
+    backend_images: &[DATABASE_IMAGE],
     mutants: &[mutants::persistence::MUTANTS, mutants::tenants::MUTANTS],
     generic_mutants: GenericMutants::All,
     tour: &[
@@ -30,6 +31,9 @@ pub(super) const SYSTEM: BuiltIn = BuiltIn {
     client_ports: &workloads::PORTS,
     ..BuiltIn::new("mcp", "MCP-")
 };
+
+/// The image of a tenant's database.
+const DATABASE_IMAGE: &str = "postgres:15-alpine";
 
 /// All MCP servers, including those made from the template. The argument says which.
 pub(crate) const SERVER: ExampleServer = ExampleServer {

@@ -149,15 +149,14 @@ impl Container {
     pub(super) async fn command(
         &self,
         arguments: &[OsString],
-        variables: &[String],
+        environment: Vec<String>,
         conversation: Option<Conversation>,
         signals: &mut Signals,
     ) -> Result<u8, DockerError> {
         let script = if conversation.is_some() { COMMAND.to_owned() } else { format!("{COMMAND} <{}", files::INPUT) };
         let words = ["/bin/sh", "-c", &script, "sh", "redis-conformance"].map(String::from);
         let arguments = arguments.iter().map(|argument| argument.to_string_lossy().into_owned());
-        let (id, attached) =
-            attach(&self.docker, self.container.id(), words.into_iter().chain(arguments).collect(), self.environment(variables)).await?;
+        let (id, attached) = attach(&self.docker, self.container.id(), words.into_iter().chain(arguments).collect(), environment).await?;
         let Attached { stdin, stdout } = streams(attached)?;
         let mut stdout = BufReader::new(stdout);
         let mut pid = String::new();
@@ -189,8 +188,8 @@ impl Container {
         Ok(())
     }
 
-    /// What of this process's environment the command needs: settings of ours, and how to reach registries.
-    fn environment(&self, variables: &[String]) -> Vec<String> {
+    /// What of this process's environment the command needs: settings of ours, and how to reach registries. `more` is added to it.
+    pub(super) fn environment(&self, variables: &[String], more: &[(String, String)]) -> Vec<String> {
         let goes = |name: &str| {
             let name = name.to_ascii_uppercase();
             name.starts_with("REDIS_CONFORMANCE_")
@@ -201,6 +200,7 @@ impl Container {
         texts
             .filter(|(name, _)| goes(name) || variables.contains(name))
             .chain([inside])
+            .chain(more.iter().cloned())
             .map(|(name, value)| format!("{name}={value}"))
             .collect()
     }

@@ -47,7 +47,7 @@ pub fn container() -> Option<String> {
 /// # Errors
 /// [`DockerError`] with the remedy.
 pub fn run(container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
-    run_in(NodeImage::OfVersion, container_command, None)
+    run_in(NodeImage::OfVersion, container_command, &[], None)
 }
 
 /// Fails if Docker does not answer.
@@ -55,10 +55,11 @@ pub(crate) fn check() -> Result<(), DockerError> {
     runtime()?.block_on(connect()).map(drop)
 }
 
-/// As [`run`]. A conversation takes over the standard input and output of the command.
+/// As [`run`], with further environment variables. A conversation takes over the standard input and output of the command.
 pub(crate) fn run_in(
     image: NodeImage,
     container_command: &ContainerCommand,
+    environment: &[(String, String)],
     conversation: Option<Conversation>,
 ) -> Result<Option<ExitCode>, DockerError> {
     runtime()?.block_on(async {
@@ -79,7 +80,8 @@ pub(crate) fn run_in(
             _ = signals.next() => None,
         };
         let Some(container) = container else { return Ok(None) };
-        let ended = container.command(&container_command.arguments, &container_command.variables, conversation, &mut signals).await;
+        let environment = container.environment(&container_command.variables, environment);
+        let ended = container.command(&container_command.arguments, environment, conversation, &mut signals).await;
         let mut fetched = Ok(());
         if ended.is_ok() {
             for path in &container_command.writes {

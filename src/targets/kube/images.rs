@@ -55,6 +55,9 @@ impl Cluster {
         }
         // An archive cannot carry a digest as its name, so the nodes must pull it.
         if stand_in.is_none() && ImageRef::parse(image).digest.is_some() {
+            if let Err(reason) = self.source.bring(image, None).await.map_err(failed)? {
+                return Ok(Err(reason));
+            }
             return Ok(self.try_image(image, policy).await?.map(|()| None));
         }
         let brought = self.source.bring(image, stand_in).await.map_err(failed)?;

@@ -1,12 +1,11 @@
 //! Clusters that a tool makes for the run: their nodes are containers of this machine's Docker.
 
+use super::tools::{IMPORT, K3D, KIND, KIND_NODES, MANIFEST, MIRRORED_NODE, Tool, words};
 use crate::{
     base::{
         host,
-        host::{
-            Check, Host, ThisHost,
-            docker::{BR_NETFILTER, CGROUP_V2, DAEMON, INOTIFY_LIMITS, NODE_IMAGE},
-        },
+        host::{Check, Host, ThisHost, docker::NODE_IMAGE},
+        wait::pause,
     },
     manifest::ImageRef,
     targets::{
@@ -15,6 +14,7 @@ use crate::{
             CLIENT_IMAGE, Image, Programs,
             archive::{Archived, Contents, Digested},
             build::add_tools,
+            supply::Supplier,
         },
         image_store::{Docker, STANDS_FOR},
         kube::{
@@ -32,25 +32,19 @@ use futures::future::{join_all, try_join_all};
 use std::{
     env,
     fs::File,
+    io::{self, Write as _},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::task::spawn_blocking;
 
-/// A node image may have to be pulled.
+/// From the time at which Docker has the node image.
 const CREATE: Duration = Duration::from_secs(600);
-/// A registry may be far away.
-const PULL: Duration = Duration::from_secs(600);
+/// No limit in practice: a slow link may take hours.
+const PULL: Duration = Duration::from_hours(24 * 7);
 /// An image of hundreds of megabytes goes to every node.
 const LOAD: Duration = Duration::from_secs(600);
-/// Shows what containerd has under a name: the manifest's digest, which is Docker's id of an image where containerd keeps its images, and what
-/// it says, which has the id everywhere else. Run on a node.
-const MANIFEST: &str = r#"digest=$(ctr -n k8s.io images ls "$1" | grep -o 'sha256:[0-9a-f]*' | head -n 1); echo "$digest"; ctr -n k8s.io content get "$digest""#;
-/// Reads an archive into a node's containerd, and unpacks it with the snapshotter that kind has chosen, or else the default one.
-/// `--local`, which older versions lack, halves the work.
-const IMPORT: &str = r#"snapshotter=$(grep -s -m 1 '^ *snapshotter = ' /etc/containerd/config.toml | cut -d '"' -f 2)
-exec ctr -n k8s.io images import --all-platforms --snapshotter="$snapshotter" $(ctr images import --help | grep -ow -m 1 -e --local) -"#;
 /// Docker removes some containers.
 const DELETE: Duration = Duration::from_secs(120);
 
@@ -70,72 +64,6 @@ impl Maker {
     }
 }
 
-/// A tool and its command lines, in which `NAME` stands for the cluster's name, and other words in capitals for what they say.
-struct Tool {
-    /// The program's name, which is also the target's.
-    name: &'static str,
-    /// The cluster that a run gets: enough nodes for anti-affinity and the loss of some, a place for clients, quick to see that a node is gone.
-    config: &'static str,
-    /// The line of that configuration for each worker, if a run may do with fewer.
-    worker: Option<&'static str>,
-    /// The user's kubeconfig and its current context are not ours: the cluster is written into none, or into a file of the run.
-    create: &'static str,
-    list: &'static str,
-    kubeconfig: &'static str,
-    /// What the host needs for any cluster of this tool, and for a new one.
-    needs: &'static [&'static Check],
-    needs_to_create: &'static [&'static Check],
-    /// Command lines of Docker that complete a new cluster.
-    set_up: &'static [&'static str],
-    /// Whether an archive is known to load without a layer that the nodes have.
-    takes_partial_archives: bool,
-    delete: &'static str,
-    /// Which containers are a cluster's nodes: the label that has the cluster's name, and what distinguishes them from others beside them.
-    nodes: [&'static str; 2],
-}
-
-static KIND: Tool = Tool {
-    name: "kind",
-    config: include_str!("../../../../ci/kind.yaml"),
-    worker: Some("  - role: worker\n"),
-    create: "create cluster --name NAME --kubeconfig KUBECONFIG --config CONFIG --wait 180s",
-    list: "get clusters",
-    kubeconfig: "get kubeconfig --name NAME",
-    needs: &[&DAEMON],
-    needs_to_create: &[&INOTIFY_LIMITS, &CGROUP_V2],
-    set_up: &[],
-    takes_partial_archives: true,
-    delete: "delete cluster --name NAME",
-    nodes: ["label=io.x-k8s.kind.cluster", "label=io.x-k8s.kind.role"],
-};
-
-static K3D: Tool = Tool {
-    name: "k3d",
-    config: include_str!("../../../../ci/k3d.yaml"),
-    worker: None,
-    create: "cluster create NAME --config CONFIG --wait --timeout 180s --kubeconfig-update-default=false --kubeconfig-switch-context=false",
-    list: "cluster list --no-headers",
-    kubeconfig: "kubeconfig get NAME",
-    needs: &[&DAEMON, &BR_NETFILTER],
-    needs_to_create: &[&INOTIFY_LIMITS],
-    // k3s has a single CoreDNS. On the control plane no lost node takes it away.
-    set_up: &[
-        "exec SERVER kubectl -n kube-system wait --for=create --timeout=120s deployment/coredns",
-        r#"exec SERVER kubectl -n kube-system patch deployment/coredns -p {"spec":{"template":{"spec":{"nodeSelector":{"node-role.kubernetes.io/control-plane":"true"}}}}}"#,
-        "exec SERVER kubectl -n kube-system rollout status --timeout=300s deployment/coredns",
-    ],
-    takes_partial_archives: false,
-    delete: "cluster delete NAME",
-    // Beside them is one that spreads the load.
-    nodes: ["label=k3d.cluster", "name=-(server|agent)-[0-9]+$"],
-};
-
-/// The words of a command line, with what its capitals stand for: the cluster's name, and others.
-fn words<'a>(line: &'a str, name: &'a str, others: &[(&str, &'a str)]) -> Vec<&'a str> {
-    let meant = |word: &str| others.iter().find(|(capitals, _)| *capitals == word).map(|(_, meant)| *meant);
-    line.split(' ').map(|word| if word == "NAME" { name } else { meant(word).unwrap_or(word) }).collect()
-}
-
 /// What is known of the images on the nodes without asking them.
 #[derive(Default)]
 struct Images {
@@ -151,6 +79,7 @@ pub struct Made {
     program: Program,
     docker: Program,
     host: Arc<dyn Host>,
+    supplier: Arc<Supplier>,
     name: String,
     /// It stays when the run is over.
     keep: bool,
@@ -176,7 +105,27 @@ impl Made {
         let (program, docker) = (Program::find(tool.name)?, Program::find("docker")?);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let (host, paused, debt) = (Arc::new(ThisHost::default()), Mutex::default(), Mutex::default());
-        Ok(Self { tool, program, docker, host, name, keep, folder, cores, has_few_nodes: false, paused, images: Mutex::default(), debt })
+        let supplier = Arc::new(Supplier::without_settings());
+        Ok(Self {
+            tool,
+            program,
+            docker,
+            host,
+            supplier,
+            name,
+            keep,
+            folder,
+            cores,
+            has_few_nodes: false,
+            paused,
+            images: Mutex::default(),
+            debt,
+        })
+    }
+
+    /// The same with another source of images.
+    pub(crate) fn with_supplier(self, supplier: Arc<Supplier>) -> Self {
+        Self { supplier, ..self }
     }
 
     /// The same with a few workers, if it has to be created.
@@ -212,7 +161,55 @@ impl Made {
         self.folder.join("kubeconfig")
     }
 
+    /// The image of the nodes; `None` if kind takes its own.
+    async fn node_image(&self) -> anyhow::Result<Option<String>> {
+        if let Some(image) = self.tool.config.lines().find_map(|line| line.strip_prefix("image: ")) {
+            return Ok(Some(image.to_owned()));
+        }
+        if let Some(image) = self.host.variable(NODE_IMAGE) {
+            return Ok(Some(image));
+        }
+        if !self.supplier.is_redirected(KIND_NODES) {
+            return Ok(None);
+        }
+
+        let known = if self.supplier.is_offline() { self.pulled_node_image().await? } else { None };
+        let image = known.unwrap_or_else(|| MIRRORED_NODE.to_owned());
+        writeln!(io::stderr(), "the nodes run {image}; to choose another image, set {NODE_IMAGE}")?;
+        Ok(Some(image))
+    }
+
+    /// The newest node image that kind has pulled before. It has no tag, and a name with its digest needs no registry.
+    async fn pulled_node_image(&self) -> anyhow::Result<Option<String>> {
+        let known = self.docker.run(&["image", "ls", "--digests", "--format", "{{.Repository}}@{{.Digest}}", KIND_NODES], TIMEOUT).await?;
+        Ok(known.lines().find(|name| name.contains("@sha256:")).map(str::to_owned))
+    }
+
+    /// Runs kind with its own node image. It pulls that first, which does not count against the limit.
+    async fn create_after_pull(&self, journal: &Journal, arguments: &[&str]) -> anyhow::Result<String> {
+        let is_first = self.docker.run(&["image", "ls", "--quiet", KIND_NODES], TIMEOUT).await?.trim().is_empty();
+        let timeout = async {
+            let announced = is_first.then(|| self.supplier.announce(KIND_NODES));
+            while self.nodes().await.is_err() {
+                pause(Duration::from_secs(2)).await;
+            }
+            drop(announced);
+            pause(CREATE).await;
+        };
+        tokio::select! {
+            created = self.program.run_with(journal.held()?, arguments, PULL) => created,
+            () = timeout => anyhow::bail!("kind has not created the cluster within {} s", CREATE.as_secs()),
+        }
+    }
+
     async fn create(&self, journal: &Journal, kubeconfig: &Path) -> anyhow::Result<()> {
+        let image = self.node_image().await?;
+        if let Some(image) = &image
+            && let Err(reason) = self.in_docker(image).await?
+        {
+            anyhow::bail!("the image of the nodes, {image}, cannot be pulled: {reason}");
+        }
+
         if !self.keep {
             let debt = journal.owes(Healing::DeleteCluster { tool: self.tool.name.into(), name: self.name.clone() })?;
             *self.debt.lock().unwrap_or_else(PoisonError::into_inner) = Some(debt);
@@ -222,11 +219,13 @@ impl Made {
         let text = |path: &Path| path.to_str().map(ToOwned::to_owned).context("the evidence folder has a name that is no text");
         let (config, kubeconfig) = (text(&config)?, text(kubeconfig)?);
         let mut arguments = words(self.tool.create, &self.name, &[("CONFIG", config.as_str()), ("KUBECONFIG", kubeconfig.as_str())]);
-        let image = self.host.variable(NODE_IMAGE).filter(|_| self.tool.name == KIND.name);
-        if let Some(image) = &image {
+        let created = if let Some(image) = &image {
             arguments.extend(["--image", image]);
-        }
-        if let Err(error) = self.program.run_with(journal.held()?, &arguments, CREATE).await {
+            self.program.run_with(journal.held()?, &arguments, CREATE).await
+        } else {
+            self.create_after_pull(journal, &arguments).await
+        };
+        if let Err(error) = created {
             // The tool takes back what it had begun, but not always.
             if let Err(rest) = self.delete().await {
                 return Err(error.context(format!("and what is there of it stays ({rest:#}); remove it with: {}", self.removal())));
@@ -234,7 +233,7 @@ impl Made {
             return Err(error.context("no cluster could be made"));
         }
         self.images().is_new = true;
-        let server = format!("{}-{}-server-0", self.tool.name, self.name);
+        let server = self.tool.server.replace("NAME", &self.name);
         for line in self.tool.set_up {
             self.docker.run(&words(line, &self.name, &[("SERVER", &server)]), CREATE).await?;
         }
@@ -332,9 +331,9 @@ impl Made {
             Err(error) if Docker::lacks_image(&error.to_string()) => {}
             id => return id.map(Ok),
         }
-        match self.docker.run(&["pull", "--quiet", image], PULL).await {
-            Ok(_) => self.docker.run(&inspect, TIMEOUT).await.map(Ok),
-            Err(error) => Ok(Err(format!("{error:#}"))),
+        match self.supplier.give_to_docker(image).await {
+            Ok(()) => self.docker.run(&inspect, TIMEOUT).await.map(Ok),
+            Err(reason) => Ok(Err(reason)),
         }
     }
 
@@ -386,7 +385,7 @@ impl Source for Made {
         let reference = ImageRef::parse(image);
         // An archive cannot carry a digest as its name, so the nodes pull it.
         if reference.digest.is_some() {
-            return Ok(Ok(()));
+            return Ok(self.supplier.refusal_of_digest(image).map_or(Ok(()), Err));
         }
         let id = match self.in_docker(image).await? {
             Ok(id) => id,
@@ -475,6 +474,7 @@ esac
             program: Program { path: path.clone() },
             docker: Program { path },
             host: Arc::new(Recorded::load(host)),
+            supplier: Arc::new(Supplier::without_settings()),
             name: "conformance".into(),
             keep: false,
             folder: folder.to_path_buf(),
@@ -501,9 +501,11 @@ esac
         source.give_back(&journal).await.expect("deleted");
         journal.end().expect("nothing is owed");
         let set_up = K3D.set_up.join("\n").replace("SERVER", "k3d-conformance-server-0");
+        let image = "rancher/k3s:v1.34.4-k3s1";
         let expected = format!(
-            "cluster list --no-headers\ncluster create conformance --config FOLDER/k3d.yaml --wait --timeout 180s \
-             --kubeconfig-update-default=false --kubeconfig-switch-context=false\n{set_up}\n\
+            "cluster list --no-headers\nimage inspect --format {{{{.ID}}}} {image}\n\
+             cluster create conformance --config FOLDER/k3d.yaml --wait \
+             --kubeconfig-update-default=false --kubeconfig-switch-context=false --image {image}\n{set_up}\n\
              kubeconfig get conformance\ncluster delete conformance\n"
         );
         assert_eq!(calls(folder.path()), expected);

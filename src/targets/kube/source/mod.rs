@@ -3,6 +3,7 @@
 mod existing;
 mod made;
 mod rights;
+mod tools;
 
 pub use super::cluster::{Source, reach};
 pub use existing::Existing;

@@ -122,7 +122,7 @@ impl Stage {
             ServerKind::Postgres => (
                 "database",
                 json!({
-                    "image": "postgres:15-alpine", "command": ["sh", "-ec", DATABASE], "volumeMounts": [data],
+                    "image": crate::systems::mcp::DATABASE_IMAGE, "command": ["sh", "-ec", DATABASE], "volumeMounts": [data],
                     "env": [
                         { "name": "OWNER", "value": USER }, { "name": "PASSWORD", "value": PASSWORD },
                         { "name": "TABLE", "value": marker }, { "name": "TZ", "value": "GMT" },
@@ -132,7 +132,7 @@ impl Stage {
             ServerKind::Minio => (
                 "objects",
                 json!({
-                    "image": "minio/minio:RELEASE.2025-09-07T16-13-09Z", "args": ["server", "/data"],
+                    "image": "quay.io/minio/minio:RELEASE.2025-09-07T16-13-09Z", "args": ["server", "/data"],
                     "env": [
                         { "name": "MINIO_ROOT_USER", "value": USER }, { "name": "MINIO_ROOT_PASSWORD", "value": PASSWORD },
                         { "name": "HOME", "value": "/tmp" },

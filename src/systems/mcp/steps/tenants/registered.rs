@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     config_file::mcp::ServerKind,
+    plan::spec::declare,
     scenario::steps::{Failure, Step, World, phrase::rows},
     survival::traffic::Called,
     systems::mcp::steps::tenants::{backend, calls, server},
@@ -113,6 +114,7 @@ fn has_warned(world: &World, Attempt { server, tenant, answer }: &Attempt) -> bo
     matches!(answer, Called::Done(answer) if warns(answer, usual))
 }
 
+declare!(the_tenant_is_registered: StartsBackend);
 /// Registers a tenant at `postgres`, `minio` or `pdf-generator`. In all these steps, `MCP` stands for each server that can run.
 #[given(expr = "the tenant {string} is registered at the {string} server")]
 #[when(expr = "the tenant {string} is registered at the {string} server")]
@@ -120,12 +122,14 @@ async fn the_tenant_is_registered(world: &mut World, tenant: String, server: Str
     register_at(world, &server, &tenant, None).await
 }
 
+declare!(the_tenant_is_registered_with_the_text: StartsBackend);
 /// Registers a tenant with a text that later steps can check. It names the tenant's table or bucket, if it has one.
 #[given(expr = "the tenant {string} is registered at the {string} server with the text {string}")]
 async fn the_tenant_is_registered_with_the_text(world: &mut World, tenant: String, server: String, text: String) -> Step {
     register_at(world, &server, &tenant, Some(&text)).await
 }
 
+declare!(the_tenant_is_registered_with_much: StartsBackend);
 /// Registers a tenant with a long text full of quotes, emoji, control characters and shell syntax.
 #[when(expr = "the tenant {string} is registered at the {string} server with 64 KiB of special characters")]
 async fn the_tenant_is_registered_with_much(world: &mut World, tenant: String, server: String) -> Step {
@@ -133,6 +137,7 @@ async fn the_tenant_is_registered_with_much(world: &mut World, tenant: String, s
     register_at(world, &server, &tenant, Some(&text[..text.floor_char_boundary(LARGE)])).await
 }
 
+declare!(the_tenant_is_registered_at_once: StartsBackend);
 /// Sends the registration to all three servers at the same time. Each must accept it.
 #[when(expr = "the tenant {string} is registered at the {string}, {string} and {string} servers at once")]
 async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, first: String, second: String, third: String) -> Step {
@@ -155,6 +160,7 @@ async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, fir
     Ok(())
 }
 
+declare!(a_client_tries_to_register_these: StartsBackend);
 /// Tries to register tenants with unusual names. Needs a table: a name, and how often it is repeated in the full name.
 #[when(expr = "a client tries to register these tenants at the {string} server")]
 async fn a_client_tries_to_register_these(world: &mut World, step: &gherkin::Step, server: String) -> Step {
@@ -200,6 +206,7 @@ async fn each_is_kept_or_refused(world: &mut World) -> Step {
     Failure::all(failures)
 }
 
+declare!(a_client_tries_to_register: StartsBackend);
 /// Sends a registration that the server may refuse. The tenant's database or object store is unreachable, unless a step gave it one.
 #[when(expr = "a client tries to register the tenant {string} at the {string} server")]
 async fn a_client_tries_to_register(world: &mut World, tenant: String, server: String) -> Step {

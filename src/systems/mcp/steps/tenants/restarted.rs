@@ -110,7 +110,7 @@ pub(super) fn unknown_environment(servers: &[Server]) -> Step<Failure> {
     Ok(needs_config("the documents do not say which environment variables define a tenant", &sections))
 }
 
-declare!(the_server_has_a_tenant_in_its_environment: InjectsFault);
+declare!(the_server_has_a_tenant_in_its_environment: InjectsFault, StartsBackend);
 /// Adds a tenant to the server's environment, as `mcp.SERVER.environment` in the config file says, and waits for the new pod.
 #[when(expr = "the {string} server is rolled out with the tenant {string} in its environment, with the text {string}")]
 async fn the_server_has_a_tenant_in_its_environment(world: &mut World, server: String, tenant: String, text: String) -> Step {

@@ -164,6 +164,7 @@ async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String)
     Ok(())
 }
 
+declare!(the_server_stores_again: StartsBackend);
 /// Registers a new tenant every two seconds until one of them is in Redis.
 /// Fix: In the server's code, connect to Redis again after an error.
 #[then(expr = "the {string} server stores new tenants again within {int} seconds")]
@@ -186,6 +187,7 @@ async fn the_server_stores_again(world: &mut World, server: String, seconds: u64
     Ok(())
 }
 
+declare!(tenants_are_registered: StartsBackend);
 /// Registers tenants, and writes 5,000 unrelated keys and another server's tenant to the same database.
 #[given(expr = "{int} tenants are registered at the {string} server, among other keys")]
 async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> Step {
@@ -204,6 +206,7 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
     Ok(())
 }
 
+declare!(redis_holds_tenants: StartsBackend);
 /// Writes valid tenants directly to Redis, and damaged or foreign entries that the server must ignore.
 #[given(expr = "Redis holds {int} tenants of the {string} server, and some invalid entries")]
 async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> Step {
@@ -226,6 +229,7 @@ async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> S
     Ok(())
 }
 
+declare!(another_server_writes: StartsBackend);
 /// Writes a tenant directly to Redis, as a second instance of the server would.
 #[when(expr = "the tenant {string} of the {string} server is written to Redis by another server, with the text {string}")]
 async fn another_server_writes(world: &mut World, tenant: String, server: String, text: String) -> Step {
