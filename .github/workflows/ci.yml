@@ -58,6 +58,35 @@ jobs:
           path: .redis-conformance/evidence
           include-hidden-files: true
           if-no-files-found: ignore
+  # The other jobs run this machine's programs in the pods of the local target. Users pull images.
+  official-images:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/cache@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
+        with:
+          path: |
+            ~/.cargo/registry
+            ~/.cargo/git
+            target
+          key: official-images-${{ hashFiles('Cargo.lock') }}
+          restore-keys: official-images-
+      - run: |
+          rustup toolchain install 1.95 --profile minimal
+          rustup default 1.95
+      - run: ci/bootstrap --all
+      - run: cargo build --locked --profile quick
+      - run: ci/official-images target/quick/redis-conformance
+      - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
+        if: failure()
+        with:
+          name: evidence-official-images
+          path: .redis-conformance/evidence
+          include-hidden-files: true
+          if-no-files-found: ignore
   # README's second command, with no set-up but Rust's version.
   ci:
     strategy:

@@ -6,6 +6,9 @@ mod documents;
 #[path = "../support/examples.rs"]
 mod examples;
 mod features;
+#[cfg(feature = "docker")]
+#[path = "../support/hub.rs"]
+mod hub;
 mod independent;
 mod limits;
 #[cfg(feature = "docker")]

@@ -1,6 +1,7 @@
 //! Images through the whole program, from a registry on this machine: pulled, kept and removed, or not to be had.
 
 use crate::{
+    hub::Hub,
     official,
     registry::{LOGIN, Registry},
 };
@@ -9,14 +10,14 @@ use rstest::rstest;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{TcpListener, TcpStream},
     os::unix::fs::MetadataExt as _,
     path::Path,
     process::{Command, Output, Stdio},
-    sync::Arc,
+    sync::{Arc, Condvar, Mutex},
     thread,
     time::Duration,
 };
@@ -108,6 +109,8 @@ fn within(folder: &Path, mut command: Command) -> Command {
     command.current_dir(folder).stdin(Stdio::null()).env_remove("REDIS_CONFORMANCE_WITHOUT_REGISTRY");
     command.env("XDG_CACHE_HOME", folder).env("DOCKER_CONFIG", folder).env("REGISTRY_AUTH_FILE", folder.join("auth.json"));
     command.env("DOCKER_HOST", format!("unix://{}/no-docker", folder.display()));
+    // The certificate of a hub, as one that the machine trusts.
+    command.env("SSL_CERT_FILE", folder.join("ca.pem"));
     command
 }
 
@@ -167,14 +170,135 @@ fn a_faulty_registry_leaves_the_verdict_open_and_says_why_once(#[case] host: Str
     is_not_tested(folder_with_pod(&format!("{host}/x/y:1")).path(), reason);
 }
 
-/// Runs `"$@"` as a user with subordinate ids, who exists only in this mount namespace. The program's own folder may be closed to that user.
+/// Runs the script `$1` as a user with subordinate ids, who exists only in this mount namespace. The program's own folder may be closed to that user.
 const AS_USER: &str = r#"set -e
 echo "tester:x:4711:4711::$PWD:/bin/sh" | cat /etc/passwd - >passwd
 echo tester:200000:65536 | tee subuid >subgid
 mkdir bin && touch bin/redis-conformance && chown -R 4711:4711 . && chown 0:0 passwd subuid subgid
 for file in passwd subuid subgid; do mount --bind $file /etc/$file; done
 mount --bind "$0" bin/redis-conformance
-HOME=$PWD USER=tester exec setpriv --reuid 4711 --regid 4711 --clear-groups bin/redis-conformance "$@""#;
+HOME=$PWD USER=tester exec setpriv --reuid 4711 --regid 4711 --clear-groups sh -ec "$1" "$PWD/bin/redis-conformance""#;
+
+/// Runs a script, in which `$0` is the program, as a user who is not root. Returns the exit code and the output in one line.
+fn as_ordinary_user(folder: &Path, script: &str) -> (Option<i32>, String) {
+    let program = env!("CARGO_BIN_EXE_redis-conformance");
+    let is_root = folder.metadata().expect("its owner").uid() == 0;
+    let words: &[&str] =
+        if is_root { &["unshare", "--mount", "sh", "-c", AS_USER, program, script] } else { &["sh", "-ec", script, program] };
+    let output = within(folder, Command::new(words[0])).args(&words[1..]).output().expect("the shell");
+    let text = text(&output.stdout) + &text(&output.stderr);
+    (output.status.code(), text.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+/// A layer with a directory that only another user may enter, as PostgreSQL's image has one.
+fn private_layer() -> Vec<u8> {
+    let mut layer = tar::Builder::new(Vec::new());
+    for (path, kind) in [("database", tar::EntryType::Directory), ("database/file", tar::EntryType::Regular)] {
+        let mut entry = tar::Header::new_gnu();
+        entry.set_entry_type(kind);
+        entry.set_size(0);
+        entry.set_mode(0o700);
+        entry.set_uid(70);
+        entry.set_gid(70);
+        entry.set_mtime(0);
+        layer.append_data(&mut entry, path, std::io::empty()).expect("in memory");
+    }
+    layer.into_inner().expect("in memory")
+}
+
+/// The entry point changes owner and user for the first. The second needs the owner of `/data`, and the image has no `stat` to read it.
+const TWO_USERS: &str = r#"services:
+  root:
+    image: redis:7-alpine
+    restart: always
+    command:
+      - sh
+      - -ec
+      - |
+        # The directory has the image's owner at the first start, and keeps its new one.
+        if test -e /started; then test -O /database; else test ! -O /database; chown 0 /database; : >/started; fi
+        exec docker-entrypoint.sh redis-server --appendonly yes
+    volumes: ["root:/data"]
+  user:
+    image: redis:7-alpine
+    restart: always
+    user: "999"
+    command: redis-server --appendonly yes
+    volumes: ["user:/data"]
+volumes: {root: {}, user: {}}
+"#;
+
+#[test]
+fn an_ordinary_user_gets_the_same_verdict_after_broken_downloads_and_from_a_restored_cache() {
+    let (folder, hub) = (tempfile::tempdir().expect("a folder"), Hub::start(|_, earlier| earlier == 0));
+    let (config, layer) = official::redis();
+    let digest = hub.registry.push("library/redis", "7-alpine", &config, &[layer, private_layer()]);
+    hub.mirror_in(folder.path());
+    fs::write(folder.path().join("compose.yaml"), TWO_USERS).expect("written");
+    let script = r#"verify() { "$0" verify compose.yaml --event container-killed -v; }
+verify
+tar -c --ignore-failed-read -f cache.tar redis-conformance
+rm -r redis-conformance
+tar -x -f cache.tar
+verify
+rm -r redis-conformance"#;
+
+    let (code, output) = as_ordinary_user(folder.path(), script);
+    assert!(code == Some(0) && !output.contains("in its place"), "{output}");
+    assert_eq!(output.matches("conformant (exit 0): no acknowledged write is lost").count(), 2, "{output}");
+    assert_eq!(output.matches(&format!("redis:7-alpine is docker.io/library/redis:7-alpine@{digest}")).count(), 2, "{output}");
+    // The configuration and two layers, each in two halves.
+    assert_eq!(hub.registry.requests().iter().filter(|line| line.contains("/blobs/")).count(), 6);
+}
+
+/// A folder whose mirror has these images, each with the same layer and a configuration of its own.
+fn folder_with_mirror(hub: &Hub, images: &[(&str, &str)]) -> TempDir {
+    let folder = tempfile::tempdir().expect("a folder");
+    for (name, tag) in images {
+        hub.registry.push(name, tag, &json!({ "config": { "Cmd": [name] } }), &[layer()]);
+    }
+    hub.mirror_in(folder.path());
+    folder
+}
+
+#[test]
+fn a_download_that_keeps_breaking_takes_no_other_image_with_it() {
+    let hub = Hub::start(|path, _| path.contains("/a/a/"));
+    let folder = folder_with_mirror(&hub, &[("a/a", "1"), ("b/b", "1")]);
+    let (code, pulled, told) = run(folder.path(), &["images", "pull", "a/a:1", "b/b:1"]);
+    assert!(code == Some(3) && pulled.contains("docker.io/b/b:1@sha256:"), "{pulled}{told}");
+    assert!(told.contains("error: a/a:1 cannot be pulled") && told.contains("broke several times"), "{told}");
+}
+
+#[test]
+fn images_come_side_by_side() {
+    let downloads = Arc::new((Mutex::new(BTreeSet::new()), Condvar::new(), Mutex::new(false)));
+    let seen = Arc::clone(&downloads);
+    // No blob is sent until one of each image was asked for.
+    let hub = Hub::start(move |path, _| {
+        let (images, changed, timed_out) = &*seen;
+        if let Some((image, _)) = path.split_once("/blobs/") {
+            let mut images = images.lock().expect("no thread panics");
+            images.insert(image.to_owned());
+            changed.notify_all();
+            let (_images, wait) = changed.wait_timeout_while(images, Duration::from_secs(25), |images| images.len() < 2).expect("a lock");
+            *timed_out.lock().expect("no thread panics") |= wait.timed_out();
+        }
+        false
+    });
+    let folder = folder_with_mirror(&hub, &[("a/a", "1"), ("b/b", "1")]);
+    let (code, pulled, told) = run(folder.path(), &["images", "pull", "a/a:1", "b/b:1"]);
+    assert_eq!((code, *downloads.2.lock().expect("no thread panics")), (Some(0), false), "{pulled}{told}");
+}
+
+#[test]
+fn the_images_of_a_system_include_those_that_its_steps_start() {
+    let hub = Hub::start(|_, _| false);
+    let folder = folder_with_mirror(&hub, &[("library/redis", "7-alpine"), ("library/postgres", "15-alpine")]);
+    let (code, pulled, told) = run(folder.path(), &["images", "pull", "mcp"]);
+    assert_eq!(code, Some(0), "{pulled}{told}");
+    assert!(pulled.contains("library/redis:7-alpine@sha256:") && pulled.contains("library/postgres:15-alpine@sha256:"), "{pulled}");
+}
 
 #[test]
 #[ignore = "slow: a failover of a Sentinel set"]
@@ -188,15 +312,8 @@ fn an_ordinary_user_verifies_a_sentinel_set_with_the_image_of_a_private_registry
     let through_entrypoint = manifests.replace(r#"exec redis-server "$@""#, r#"exec docker-entrypoint.sh redis-server "$@""#);
     assert_ne!(manifests, through_entrypoint);
     fs::write(folder.path().join("redis.yaml"), through_entrypoint).expect("written");
-    let mut verify = program(folder.path(), &[]);
-    if folder.path().metadata().expect("its owner").uid() == 0 {
-        verify = within(folder.path(), Command::new("unshare"));
-        verify.args(["--mount", "sh", "-c", AS_USER, env!("CARGO_BIN_EXE_redis-conformance")]);
-    }
-    let output = verify.args(["verify", "redis.yaml", "--event", "pod-deleted", "-v"]).output().expect("the program");
-    let report = (text(&output.stdout) + &text(&output.stderr)).split_whitespace().collect::<Vec<_>>().join(" ");
-    println!("{}{}", text(&output.stdout), text(&output.stderr));
-    assert_eq!(output.status.code(), Some(0));
+    let (code, report) = as_ordinary_user(folder.path(), r#""$0" verify redis.yaml --event pod-deleted -v"#);
+    assert_eq!(code, Some(0), "{report}");
     assert!(report.contains(&format!("redis:7-alpine is docker.io/library/redis:7-alpine@{digest}")) && !report.contains("in its place"));
     assert_ne!(folder.path().join("redis-conformance/images").metadata().expect("the cache").uid(), 0);
 }

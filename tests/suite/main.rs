@@ -17,6 +17,8 @@ mod first_run;
 mod fix;
 mod fixture;
 mod gate;
+#[path = "../support/hub.rs"]
+mod hub;
 mod images;
 mod installed;
 mod keep;

@@ -2,6 +2,7 @@
 
 use redis_conformance::target::image::{Image, archive};
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use std::{fs::File, io::Read as _};
 
 const PROGRAMS: &str = "cat chown cut grep head id redis-cli redis-server setpriv sha1sum sleep timeout";
@@ -39,7 +40,8 @@ pub(crate) fn redis() -> (Value, Vec<u8>) {
     // The layer is the first file.
     let mut entries = archive.entries().expect("entries").map(|entry| entry.expect("an entry"));
     entries.find(|entry| entry.size() > 0).expect("a layer").read_to_end(&mut layer).expect("read");
-    let config = json!({ "config": {
+    let rootfs = json!({ "type": "layers", "diff_ids": [format!("sha256:{:x}", Sha256::digest(&layer))] });
+    let config = json!({ "rootfs": rootfs, "config": {
         "Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["redis-server"], "Env": ["PATH=/usr/local/bin:/bin"],
         "WorkingDir": "/data", "Volumes": { "/data": {} },
     }});

@@ -1,7 +1,7 @@
 //! Images that are taken from Docker, through its real client. Only a daemon that fails is a mock.
 
 use super::{built::Built, docker, load, program, ready, told, workers};
-use crate::{alone, official, registry::Registry};
+use crate::{alone, hub::Hub, official, registry::Registry};
 use rstest::rstest;
 use serde_json::json;
 use std::{
@@ -136,6 +136,39 @@ fn in_docker_an_image_that_was_built_here_decides_the_verdict() {
         let (code, output) = run(verify.stdin(fs::File::open(folder.path().join("pod.yaml")).expect("a file")));
         assert!(code == Some(0) && output.contains(expected), "not {expected}: {output}");
     }
+}
+
+#[rstest]
+#[case::from_a_mirror(|_: &Hub, _: &str| "redis:7-of-the-registry".to_owned(), false)]
+#[case::always(|_: &Hub, _: &str| "redis".to_owned(), false)]
+#[case::by_digest(|_: &Hub, digest: &str| format!("redis@{digest}"), false)]
+#[case::by_docker(|hub: &Hub, _: &str| format!("{}/library/redis:7-of-the-registry", hub.host), true)]
+#[ignore = "slow: runs in Docker"]
+fn in_docker_an_image_is_pulled_once_with_the_trust_of_this_machine(#[case] name: fn(&Hub, &str) -> String, #[case] is_by_docker: bool) {
+    let (_alone, folder, hub) = (alone(), tempfile::tempdir().expect("a folder"), Hub::start(|_, _| false));
+    let (config, layer) = official::redis();
+    let digests = ["7-of-the-registry", "latest"].map(|tag| hub.registry.push("library/redis", tag, &config, std::slice::from_ref(&layer)));
+    let image = name(&hub, &digests[0]);
+    let _pulled = is_by_docker.then(|| Built(image.clone()));
+    hub.mirror_in(folder.path());
+    write_pod(folder.path(), &image);
+
+    for downloads in [2, 0] {
+        let (code, output) = run(within(folder.path(), &VERIFY).args(["--target=docker", "-v"]).env("SSL_CERT_FILE", "ca.pem"));
+        assert!(code == Some(0) && output.contains(&format!("{image} is ")) && !output.contains("in its place"), "{output}");
+        assert_eq!(output.contains(", from Docker"), is_by_docker, "{output}");
+        assert_eq!(hub.registry.requests().iter().filter(|line| line.contains("/blobs/")).count(), downloads, "{output}");
+    }
+}
+
+#[test]
+#[ignore = "slow: runs in Docker"]
+fn in_docker_no_stand_in_replaces_a_tag_that_the_mirror_lacks() {
+    let (_alone, folder, hub) = (alone(), tempfile::tempdir().expect("a folder"), Hub::start(|_, _| false));
+    hub.mirror_in(folder.path());
+    write_pod(folder.path(), "redis:7-of-no-registry");
+    let (code, output) = run(within(folder.path(), &VERIFY).arg("--target=docker").env("SSL_CERT_FILE", "ca.pem"));
+    assert!(code == Some(4) && output.contains("has no image docker.io/library/redis:7-of-no-registry"), "{output}");
 }
 
 #[rstest]
