@@ -1,6 +1,9 @@
 //! What did not hold, by its cause: each is reported once, however many guarantees it breaks. It renders nothing.
 
-use super::style::{Paint, harmless};
+use super::{
+    mark::Mark,
+    style::{Paint, harmless},
+};
 use crate::verdicts::{Cause, Guarantee, Outcome, ScenarioResult, Standing, Verdict, id_order, sorted_ids};
 pub(super) use crate::verdicts::{Key, step_and_message, without_names};
 
@@ -107,25 +110,12 @@ pub(super) fn reason_of(scenario: &ScenarioResult) -> &str {
 
 /// The sign of a standing, and the colour of the sign.
 pub(super) fn sign(standing: Standing) -> (&'static str, Paint) {
-    match standing {
-        Standing::Holds => ("✓", Paint::Good),
-        Standing::HoldsInPart => ("◐", Paint::Odd),
-        Standing::NotProven => ("–", Paint::Odd),
-        Standing::Undecided => ("?", Paint::Odd),
-        Standing::Broken => ("!", Paint::Bad),
-        Standing::Violated => ("✗", Paint::Bad),
-    }
+    Mark::of_standing(standing).symbol()
 }
 
 /// The one word for what became of something.
 pub(super) fn word(standing: Standing) -> &'static str {
-    match standing {
-        Standing::Holds => "holds",
-        Standing::HoldsInPart => "in part",
-        Standing::NotProven | Standing::Undecided => "not tested",
-        Standing::Broken => "no verdict",
-        Standing::Violated => "violated",
-    }
+    Mark::of_standing(standing).word()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::{
     Style,
     causes::sign,
+    mark::Mark,
     style::{Paint, harmless, wrapped},
     terminal::shell_words,
 };
@@ -13,10 +14,10 @@ use crate::verdicts::{
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
-pub(super) const GOOD: (&str, Paint) = ("✓", Paint::Good);
-pub(super) const BAD: (&str, Paint) = ("✗", Paint::Bad);
-pub(super) const NO_VERDICT: (&str, Paint) = ("!", Paint::Bad);
-pub(super) const NOT_TESTED: (&str, Paint) = ("–", Paint::Odd);
+pub(super) const GOOD: (&str, Paint) = Mark::Holds.symbol();
+pub(super) const BAD: (&str, Paint) = Mark::Violated.symbol();
+pub(super) const NO_VERDICT: (&str, Paint) = Mark::NoVerdict.symbol();
+pub(super) const NOT_TESTED: (&str, Paint) = Mark::NotTested.symbol();
 const NOT_COUNTED: (&str, Paint) = ("–", Paint::Quiet);
 
 /// Two lists for each system: its guarantees, and the mistakes.

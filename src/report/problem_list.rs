@@ -15,6 +15,8 @@ use crate::{
 };
 use std::{collections::BTreeSet, fmt::Write as _, path::PathBuf};
 
+/// The file in the evidence folder that has the report as `-v` prints it.
+pub(super) const WHOLE_REPORT: &str = "report.txt";
 /// The column at which the text of a named row begins.
 const ROW: usize = 14;
 /// The most lines of one kind of evidence in an abridged report.
@@ -49,8 +51,11 @@ pub(super) fn text(run: &Run, problems: &[Problem<'_, '_>], detail: Detail, styl
     }
     if detail == Detail::Abridged || problems.len() > shown_whole {
         let folder = run.verdict.scenarios.iter().find_map(|scenario| scenario.evidence.as_deref()?.parent());
-        let evidence = folder.map(|folder| format!(" The evidence is in {}", harmless(&nearby(folder)))).unwrap_or_default();
-        let _ = writeln!(out, "\n{}", style.wrap(&style.paint(Paint::Quiet, format!("-v shows all details.{evidence}")), 0, 2));
+        let line = match folder {
+            Some(folder) => format!("All details are in {}", harmless(&nearby(&folder.join(WHOLE_REPORT)))),
+            None => "-v shows all details.".to_owned(),
+        };
+        let _ = writeln!(out, "\n{}", style.wrap(&style.paint(Paint::Quiet, line), 0, 2));
     }
     out
 }

@@ -2,11 +2,14 @@
 
 use super::style::plural;
 use crate::{base::host::pods::POLLED_LIMITS, manifest::SECOND_DOCUMENT};
+use std::collections::BTreeSet;
 
+const RUN_APPLICATIONS: &str = "add --run-applications to test whether workers take jobs again after an outage";
 pub(super) const SAME: &str = "stands for the same Redis in";
 
 /// A remark with one of these says that what ran is not all that the manifests name.
-const SUBSTITUTES: [&str; 10] = [
+const SUBSTITUTES: [&str; 11] = [
+    RUN_APPLICATIONS,
     " and renders none",
     " in its place",
     " in the place of ",
@@ -24,6 +27,13 @@ const MOST: usize = 8;
 pub(crate) const NOT_STARTED: &str = ", is not started: ";
 /// So many such containers have a remark of their own.
 const MOST_NOT_STARTED: usize = 2;
+
+/// The remark for workers that only `--run-applications` would start.
+pub(crate) fn workers_not_run(names: &BTreeSet<String>) -> Option<String> {
+    let first = names.first()?;
+    let others = if names.len() > 1 { format!(" and {} more", names.len() - 1) } else { String::new() };
+    Some(format!("{first}{others} did not run; {RUN_APPLICATIONS}"))
+}
 
 /// The remarks with a count in place of most containers that are not started.
 pub(super) fn condensed(remarks: Vec<String>) -> Vec<String> {

@@ -4,6 +4,7 @@ use super::{
     Extras, Run, Style,
     causes::{Reason, reasons, sign, word},
     caveats, diagnostic,
+    mark::Mark,
     problem_list::{self, Detail},
     problems::{self, Problem, Results, SHOWN_WHOLE},
     remarks,
@@ -33,9 +34,9 @@ const CAVEATS: usize = 2;
 /// A red report of more guarantees than this is abridged.
 const MANY_GUARANTEES: usize = 12;
 /// The sign of what is blocked by another fault, and its colour.
-pub(super) const BLOCKED: (&str, Paint) = ("⊘", Paint::Odd);
+pub(super) const BLOCKED: (&str, Paint) = Mark::Blocked.symbol();
 /// The sign of what holds with a warning, and its colour.
-pub(super) const WARNING: (&str, Paint) = ("⚠", Paint::Odd);
+pub(super) const WARNING: (&str, Paint) = Mark::Warning.symbol();
 
 /// Writes the whole report; `verbose` adds what was measured.
 pub(super) fn render(run: &Run, style: &Style, Extras { verbose, coverage, .. }: Extras<'_>) -> String {
@@ -266,7 +267,7 @@ fn one_line(text: &str) -> String {
 
 /// One guarantee in one line: sign, id, promise, the time of its longest scenario, and what there is to say.
 fn line(out: &mut String, guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>], columns: &Columns, style: &Style) {
-    let (sign, paint) = if guarantee.warns() { WARNING } else { sign(guarantee.standing) };
+    let (sign, paint) = Mark::of(guarantee.standing, &guarantee.scenarios).symbol();
     let id = style.paint(Paint::Strong, format!("{:id$}", guarantee.id, id = columns.id));
     let (start, promise) = (format!("  {} {id}  ", style.paint(paint, sign)), harmless(guarantee.promise));
     let took = match guarantee.standing {

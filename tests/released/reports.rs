@@ -87,6 +87,15 @@ fn a_tick_still_has_its_qualifiers() {
 }
 
 #[test]
+fn a_run_with_a_problem_still_leaves_its_report_in_the_evidence() {
+    let folder = tempfile::tempdir().expect("a folder");
+    shop::run(folder.path(), include_str!("qualifiers.sh"));
+    for name in ["report.txt", "report.html"] {
+        assert!(folder.path().join(".redis-conformance/evidence/latest").join(name).is_file(), "{name}");
+    }
+}
+
+#[test]
 fn the_junit_report_still_has_what_ci_systems_read() {
     let written = written("junit").concat();
     for row in include_str!("junit.txt").lines().filter(|row| !row.starts_with('#')) {

@@ -14,8 +14,9 @@ use crate::{
         what::What,
     },
     config_file::Config,
+    manifest::applications::likely_workers,
     plan::spec::Coverage,
-    report::{self, Extras, Format, HTML, Origin, Purpose, Run, Style, nearby},
+    report::{self, Extras, Format, Origin, Purpose, Run, Style, nearby},
     rules,
     scenario::{
         case::{Case, Subject},
@@ -26,7 +27,7 @@ use crate::{
     verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event},
 };
 use anyhow::Context as _;
-use std::{io, sync::Arc, thread::JoinHandle};
+use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};
 
 impl Verify {
@@ -44,6 +45,7 @@ impl Verify {
         let mut run = verification.judge(results, selected.shard.as_ref(), |event| self.allows(event) && !selected.skips(event));
         run.verdict.exemptions = self.exemptions(&verification.session.subjects, &verification.settings.config);
         verification.add_predictions_and_advice(&mut run, &selected.cases);
+        run.verdict.remarks.extend(verification.remark_on_workers(&selected.cases));
         run.unmeasured = verification.why_unmeasured(&run, &selected);
         // Added last: unlike other narrowed runs, the shards together answer for the whole.
         run.limited_by.extend(self.shard.iter().flat_map(|shard| ["--shard".to_owned(), shard.to_string()]));
@@ -70,10 +72,6 @@ impl Verify {
             let has_operator = subjects.all.iter().any(|subject| subject.needs_operator());
             Ok(Split::of(shard, &cases).await.or_else(|| has_operator.then(|| Split::all_in_the_first(shard))))
         })
-    }
-
-    fn writes_html(&self) -> bool {
-        self.format == HTML.name || self.reports.iter().any(|report| report.format.name == HTML.name)
     }
 }
 
@@ -154,7 +152,7 @@ impl<'a> Verification<'a> {
         let settings = Settings { flags, arguments, what: flags.what_runs(&config), split: flags.split(&config)?, config };
         let session = settings.open_session()?;
         let coverage = documents::coverage(&session, documents);
-        let origins = if flags.writes_html() { session.origins(&settings.what) } else { Vec::new() };
+        let origins = if flags.is_comparison() { Vec::new() } else { session.origins(&settings.what) };
         Ok(Self { settings, session, coverage, origins })
     }
 
@@ -231,6 +229,20 @@ impl<'a> Verification<'a> {
         rules::try_advice(&readers, &self.settings.config, run.verdict.findings_mut());
     }
 
+    /// Says once that the workers of the tested paths did not run.
+    fn remark_on_workers(&self, cases: &[Case]) -> Option<String> {
+        if self.settings.what.applications.is_some() || self.settings.flags.request.is_some() {
+            return None;
+        }
+        let mut names = BTreeSet::new();
+        for subject in self.session.subjects.all.iter().filter(|subject| cases_of(subject, cases).any(Case::is_generic)) {
+            if let Ok(set) = self.session.wait_for(subject.manifests()) {
+                names.extend(likely_workers(&set));
+            }
+        }
+        report::workers_not_run(&names).map(|remark| self.session.redactor().text(&remark))
+    }
+
     fn why_unmeasured(&self, run: &Run, selected: &Selected) -> Option<String> {
         let Settings { flags, what, split, .. } = &self.settings;
         let asked = Asked {
@@ -263,10 +275,22 @@ impl<'a> Verification<'a> {
                 send(&Message::Finished { results: self.session.results(&run.verdict), reason: run.exit().reason })?;
             }
         }
+        // `gate` and `fix` have a report of their own.
+        if !flags.is_comparison() {
+            self.save_whole_report(run, extras);
+        }
         for report in &flags.reports {
             report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))?;
         }
         Ok(())
+    }
+
+    /// The verdict is out, so a report that cannot be saved does not change the exit code.
+    fn save_whole_report(&self, run: &Run, extras: Extras<'_>) {
+        match report::save_whole_report(run, extras, self.session.folder()) {
+            Ok(paths) => paths.iter().for_each(|path| print_error(&format!("report: {}", nearby(path)))),
+            Err(error) => print_error(&format!("warning: {:#}", anyhow::Error::from(error))),
+        }
     }
 
     /// Names the folder of the evidence. With `--keep`, it then waits for Ctrl-C.

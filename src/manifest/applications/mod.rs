@@ -43,7 +43,7 @@ use std::{
 pub(crate) use upgrade::{changed_configuration, is_reloaded};
 pub use uses::Use;
 pub(crate) use uses::{Origin, Purpose};
-pub(crate) use workers::{RunApplications, Workers};
+pub(crate) use workers::{RunApplications, Workers, likely_workers};
 
 const USES_SHARED_SETTING: &str = "it uses this setting, which it shares with other workloads";
 

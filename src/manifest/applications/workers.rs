@@ -1,6 +1,6 @@
 //! Finds the workloads that `--run-applications` starts: those that use a Redis, and those that they need.
 
-use super::{Applications, FaultKind, client::Client, destination::Network};
+use super::{Applications, FaultKind, Use, client::Client, destination::Network};
 use crate::manifest::{
     Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::index::leads_to, redis::roles::clients::settings, render::compose::Dns,
     resources::names_kind,
@@ -8,6 +8,9 @@ use crate::manifest::{
 use std::collections::{BTreeMap, BTreeSet};
 
 type Keys = BTreeSet<ObjectKey>;
+
+/// Parts of the name of a workload that waits for work.
+const WORKER_NAMES: [&str; 4] = ["worker", "consumer", "subscriber", "listener"];
 
 /// The user's permission to start applications.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -92,6 +95,19 @@ impl Workers {
         let objects: BTreeSet<_> = self.set.objects.iter().map(|object| format!("{}{:?}", object.hash(), object.restart())).collect();
         objects.into_iter().collect()
     }
+}
+
+/// The names of the applications that seem to take work from a Redis: by their name, or because that Redis is a queue.
+pub(crate) fn likely_workers(set: &ManifestSet) -> Vec<String> {
+    let (roles, applications) = (Roles::of(set), Applications::of_set(set));
+    let queues = roles.redis.iter().filter(|redis| applications.usage(redis, None, false).kind() == Some(Use::Queue));
+    let queues: Keys = queues.map(|redis| redis.server.id.workload.clone()).collect();
+
+    let all = Workers::find(set, &RunApplications::default()).all;
+    let has_the_name = |worker: &Worker| WORKER_NAMES.iter().any(|word| worker.key.name.contains(word));
+    let has_named_ones = all.iter().any(has_the_name);
+    let is_likely = |worker: &&Worker| if has_named_ones { has_the_name(worker) } else { !worker.redis.is_disjoint(&queues) };
+    all.iter().filter(is_likely).filter_map(|worker| set.get(&worker.key)).map(|object| object.written_name().to_owned()).collect()
 }
 
 /// What the settings of one application lead to.

@@ -1,7 +1,6 @@
 //! The list of what to fix: one card for each cause, with its fix in plain sentences and its evidence folded.
 
 use super::{
-    mark::Mark,
     row::Row,
     text::{facts, place, prose, sentence},
 };
@@ -11,6 +10,7 @@ use crate::{
         Style,
         causes::{Reason, reasons},
         first_large,
+        mark::Mark,
         problems::{Problem, Results, Source, Urgency, urgency_of_finding},
         shared::Shared,
     },

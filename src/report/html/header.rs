@@ -1,9 +1,7 @@
 //! The top of the page: what was tested, the verdict, and the bar of outcomes.
 
 use super::{
-    Page, document,
-    mark::Mark,
-    svg,
+    Page, document, svg,
     text::{prose, sentence},
 };
 use crate::{
@@ -11,6 +9,7 @@ use crate::{
     plan::spec::System,
     report::{
         Extras, first_large,
+        mark::Mark,
         style::{plural, seconds},
         survival,
     },
@@ -69,7 +68,7 @@ pub(super) fn frame(name: &str, verdict: &str, ending: &Ending, is_whole: bool, 
         Exit::Conformant => Mark::Warning,
         Exit::Violated => Mark::Violated,
         Exit::Unusable | Exit::Bug => Mark::NoVerdict,
-        _ => Mark::NotTested,
+        _ => Mark::Undecided,
     };
     html! {
         header class=(mark.class()) {

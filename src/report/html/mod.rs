@@ -3,7 +3,6 @@
 mod card;
 mod document;
 mod header;
-mod mark;
 mod markdown;
 mod picture;
 mod row;
@@ -14,7 +13,9 @@ mod text;
 use super::{
     Extras, Predicted, Run, Style,
     causes::in_order,
-    caveats, command_line, diagnostic, nearby,
+    caveats, command_line, diagnostic,
+    mark::Mark,
+    nearby,
     problems::{Results, SHOWN_WHOLE},
     shared,
     style::{harmless, plural},
@@ -24,7 +25,6 @@ use crate::verdicts::{Ending, Guarantee};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use card::Card;
 pub(crate) use header::Origin;
-use mark::Mark;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 pub(super) use picture::summary as seen;
 use row::{Group, Row};

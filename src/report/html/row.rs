@@ -2,13 +2,12 @@
 
 use super::{
     Page,
-    mark::Mark,
     picture::Picture,
     scenario, svg,
     text::{prose, unstressed},
 };
 use crate::{
-    report::{Run, first_large, style::seconds, survival, terminal::notes},
+    report::{Run, first_large, mark::Mark, style::seconds, survival, terminal::notes},
     verdicts::{Guarantee, REFUTED, Reported, ScenarioResult, is_generic, survival::Survivals},
 };
 use maud::{Markup, html};
@@ -164,12 +163,13 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
 
 /// Hidden until the script shows it.
 fn filter(page: &Page<'_>) -> Markup {
-    let counts = page.counts();
+    let mut marks: Vec<Mark> = page.counts().into_keys().collect();
+    marks.dedup_by_key(|mark| mark.class());
     html! {
         div.filter role="search" hidden {
             input type="search" placeholder="Filter by id or text" aria-label="Filter by id or text";
-            button aria-pressed="true" hidden[counts.len() < 2] { "All" }
-            @for mark in counts.keys().filter(|_| counts.len() > 1) {
+            button aria-pressed="true" hidden[marks.len() < 2] { "All" }
+            @for mark in marks.iter().filter(|_| marks.len() > 1) {
                 button aria-pressed="false" data-outcome=(mark.class()) { (first_large(mark.word())) }
             }
             output {}

@@ -1,13 +1,12 @@
 //! The scenarios below a row: what each expected and saw, the chart of its fault, and its steps.
 
 use super::{
-    mark::Mark,
     picture::{Picture, sentinels_word, short},
     svg,
     text::{facts, place, prose, sentence},
 };
 use crate::{
-    report::{Run, causes::step_and_message, command_line, nearby, style::seconds, violation},
+    report::{Run, causes::step_and_message, command_line, mark::Mark, nearby, style::seconds, violation},
     verdicts::{History, Outcome, ScenarioResult, history::State},
 };
 use maud::{Markup, html};

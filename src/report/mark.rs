@@ -1,5 +1,6 @@
-//! The outcome of a row as the page shows it: a sign, a word and a colour.
+//! The outcome of a guarantee, a scenario or an event as a sign, a word and a colour. The terminal and the page share them.
 
+use super::style::Paint;
 use crate::verdicts::{
     ScenarioResult, Standing,
     survival::{Fate, Survival},
@@ -16,11 +17,25 @@ pub(super) enum Mark {
     Loses,
     Warning,
     InPart,
+    /// Not tested, which fails the run.
+    Undecided,
+    /// Not tested, because the target or the files lack something.
     NotTested,
     Holds,
 }
 
 impl Mark {
+    pub(super) fn of_standing(standing: Standing) -> Self {
+        match standing {
+            Standing::Violated => Self::Violated,
+            Standing::Broken => Self::NoVerdict,
+            Standing::Undecided => Self::Undecided,
+            Standing::NotProven => Self::NotTested,
+            Standing::HoldsInPart => Self::InPart,
+            Standing::Holds => Self::Holds,
+        }
+    }
+
     /// The mark of scenarios that together have this standing. No tick stands beside a loss.
     pub(super) fn of(standing: Standing, scenarios: &[&ScenarioResult]) -> Self {
         let events = || scenarios.iter().filter_map(|scenario| scenario.survival.as_deref());
@@ -31,15 +46,11 @@ impl Mark {
         let is_blocked = scenarios.iter().all(|scenario| scenario.is_blocked() || scenario.outcome.standing() != standing);
         match standing {
             Standing::Violated if is_blocked => Self::Blocked,
-            Standing::Violated => Self::Violated,
-            Standing::Broken => Self::NoVerdict,
-            Standing::NotProven | Standing::Undecided => Self::NotTested,
-            Standing::HoldsInPart => Self::InPart,
             Standing::Holds if loses => Self::Loses,
             Standing::Holds if untested == scenarios.len() => Self::NotTested,
             Standing::Holds if untested > 0 => Self::InPart,
             Standing::Holds if warns => Self::Warning,
-            Standing::Holds => Self::Holds,
+            _ => Self::of_standing(standing),
         }
     }
 
@@ -51,7 +62,7 @@ impl Mark {
             Self::Loses => "loses",
             Self::Warning => "warning",
             Self::InPart => "in-part",
-            Self::NotTested => "not-tested",
+            Self::Undecided | Self::NotTested => "not-tested",
             Self::Holds => "holds",
         }
     }
@@ -64,7 +75,7 @@ impl Mark {
             Self::Loses => "loses writes",
             Self::Warning => "warning",
             Self::InPart => "in part",
-            Self::NotTested => "not tested",
+            Self::Undecided | Self::NotTested => "not tested",
             Self::Holds => "holds",
         }
     }
@@ -81,18 +92,23 @@ impl Mark {
         }
     }
 
+    /// The sign, and its colour in a terminal.
+    pub(super) const fn symbol(self) -> (&'static str, Paint) {
+        match self {
+            Self::Violated => ("✗", Paint::Bad),
+            Self::NoVerdict => ("!", Paint::Bad),
+            Self::Blocked => ("⊘", Paint::Odd),
+            Self::Loses => ("○", Paint::Odd),
+            Self::Warning => ("⚠", Paint::Odd),
+            Self::InPart => ("◐", Paint::Odd),
+            Self::Undecided => ("?", Paint::Odd),
+            Self::NotTested => ("–", Paint::Odd),
+            Self::Holds => ("✓", Paint::Good),
+        }
+    }
+
     /// The sign in a coloured circle. Screen readers skip it, so its word must stand beside it.
     pub(super) fn sign(self) -> Markup {
-        let sign = match self {
-            Self::Violated => "✗",
-            Self::NoVerdict => "?",
-            Self::Blocked => "⊘",
-            Self::Loses => "○",
-            Self::Warning => "!",
-            Self::InPart => "◐",
-            Self::NotTested => "–",
-            Self::Holds => "✓",
-        };
-        html! { span class={ "sign " (self.class()) } aria-hidden="true" { (sign) } }
+        html! { span class={ "sign " (self.class()) } aria-hidden="true" { (self.symbol().0) } }
     }
 }
