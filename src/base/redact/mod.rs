@@ -6,6 +6,7 @@ pub(crate) mod made_up;
 pub(crate) mod names;
 mod ordinary;
 mod passwords;
+pub(crate) mod placeholder;
 mod quoted;
 mod steps;
 mod syntax;

@@ -292,8 +292,10 @@ pub(crate) fn added_by_kustomization(policy: &Object, selector: &str, label: &st
     (super::files::is_kustomization_file(&place.file) && place.file != policy.place_of(&labels).file).then_some(place)
 }
 
-/// The advice for such a label. Removing it would change the selectors of workloads, which the API server refuses.
-pub(crate) const FIX_FOR_ADDED_LABEL: &str = "Give the client's pods that label too, or move the policy out of this kustomization.";
+/// The advice for such a label. The API server refuses a change to the selector of a workload.
+pub(crate) const FIX_FOR_ADDED_LABEL: &str = "Add the labels with kustomize's `labels`, without `includeSelectors`, so that they stay out of \
+    the policy. First copy them into the selectors and pod labels of deployed workloads and into the selectors of their Services: \
+    the selector of a workload cannot change.";
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,6 @@
 //! The known repairs of manifests that do not build.
 
-use super::{duplicate_secret::has_all_values, kustomization::Kustomization};
+use super::{duplicate_secret::has_all_values, kustomization::Kustomization, quoted::without_remedy};
 use crate::{
     base::root::Root,
     manifest::{
@@ -49,7 +49,7 @@ impl BuildRepair {
                     let added: Vec<String> = keys.iter().map(|(key, value)| format!("`{key}: {value}`")).collect();
                     let change = format!("Give the generator {}, so that it replaces the other {kind}.", added.join(" and "));
                     return Some(Self {
-                        error: error.to_owned(),
+                        error: without_remedy(error, kind, generator["name"].as_str().unwrap_or_default()),
                         place: object.place_of(&at),
                         edits: keys.into_iter().map(|(key, value)| Edit::set(object, &format!("{at}/{key}"), value)).collect(),
                         change: if is_for_copy_only { "Define the Secret only once.".into() } else { change },

@@ -2,7 +2,7 @@
 
 use super::kustomization::Kustomization;
 use crate::{
-    base::root::Root,
+    base::{redact::placeholder::is_placeholder, root::Root},
     manifest::{
         Object,
         object::{
@@ -21,6 +21,11 @@ type Entries = BTreeMap<String, String>;
 pub(super) fn has_all_values(generator: &Value, folder: &Path, all: &[Kustomization], objects: &[Object], root: &Root) -> Option<bool> {
     let name = text(generator, "/name");
     let own = generated(generator, folder, root)?;
+    // Its owner will fill in one of the two, and we cannot know which.
+    if own.values().any(|value| is_placeholder(value.trim())) {
+        return None;
+    }
+
     let mut others = Vec::new();
     for secret in objects.iter().filter(|object| object.kind() == "Secret" && object.name() == name) {
         others.push(written(secret)?);

@@ -16,6 +16,14 @@ use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 /// More than anybody reads of an error.
 const MOST: usize = 64 << 10;
+/// Ends the words about an object that is defined twice.
+const REMOVE_ONE: &str = ": remove one of them";
+
+/// The words without their remedy for this object, for which a repair has its own.
+pub(super) fn without_remedy(words: &str, kind: &str, name: &str) -> String {
+    let Some(start) = words.find(&format!("; {kind} {name} is defined at ")) else { return words.to_owned() };
+    format!("{}{}", &words[..start], words[start..].replacen(REMOVE_ONE, "", 1))
+}
 
 /// What is known of the files that another program speaks of.
 #[derive(Default)]
@@ -103,7 +111,7 @@ impl Quoted {
                 && !name.is_empty()
                 && [kind, name].iter().all(|word| redacted.contains(word))
             {
-                redacted.push_str(&format!("; {kind} {name} is defined at {place} and at {again}: remove one of them"));
+                redacted.push_str(&format!("; {kind} {name} is defined at {place} and at {again}{REMOVE_ONE}"));
             }
         }
         redacted

@@ -245,7 +245,7 @@ fn a_label_that_keeps_a_client_out_points_at_the_kustomization_that_adds_it() {
     ]);
     let finding = finding(&repository, "check", "client-blocked");
     assert!(finding["file"] == "kv/kustomization.yaml" && finding["line"] == 3, "{finding:#}");
-    assert!(finding["fix"]["text"].to_string().contains("that label too"), "{finding:#}");
+    assert!(finding["fix"]["text"].to_string().contains("without `includeSelectors`"), "{finding:#}");
 }
 
 #[rstest]

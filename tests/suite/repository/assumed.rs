@@ -74,7 +74,7 @@ fn a_service_that_runs_first_counts_by_its_commands(#[case] command: &str, #[cas
 fn a_variant_names_each_change() {
     let manifests = compose("redis:7.0", "command: --min-replicas-to-write 1");
     verify(&manifests, &format!("Given Redis runs from the variant \"single\"\n{PING}"), "")
-        .is(0, &["`min-replicas-to-write` that the run"]);
+        .is(0, &["`min-replicas-to-write` turned off", "refuses every write"]);
 }
 
 #[test]

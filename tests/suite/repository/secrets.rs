@@ -28,6 +28,18 @@ fn a_generator_replaces_only_a_secret_whose_values_it_has(#[case] values: &str, 
     }
 }
 
+#[test]
+fn a_placeholder_never_replaces_its_twin_and_the_remedy_is_given_once() {
+    let repository = shop(CHECK);
+    repository.write(&[
+        ("k8s/kustomization.yaml", "resources: [redis.yaml, login.yaml]\nsecretGenerator:\n- {name: login, literals: [word=changeme]}\n"),
+        ("k8s/login.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {word: changeme}}\n"),
+    ]);
+    let answer = repository.run("check k8s");
+    answer.is(1, &["Define the Secret only once."]);
+    assert!(!answer.output.contains("behavior: replace") && !answer.output.contains("remove one of them"), "{}", answer.output);
+}
+
 fn with_outline(steps: &str) -> Repository {
     shop(&format!("{CHECK}\nScenario Outline: <old> is refused\nGiven Redis runs\n{steps}\nExamples:\n|old|\n|planted|\n|Planted4x|"))
 }

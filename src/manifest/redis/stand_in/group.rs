@@ -15,7 +15,8 @@ pub(super) fn check(draft: &mut Draft<'_>) {
         return;
     }
     for redis in Roles::of(&draft.set).redis {
-        let Some(object) = draft.get(&redis.server.id.workload) else { continue };
+        // Compose has neither a cloud's disks nor `fsGroup`.
+        let Some(object) = draft.get(&redis.server.id.workload).filter(|object| !object.is_of_compose()) else { continue };
         let Some(workload) = Workload::of(object) else { continue };
         let Some(container) = workload.containers().find(|container| container.pointer == redis.server.id.pointer) else { continue };
         let Some((user, at)) = user(&container) else { continue };

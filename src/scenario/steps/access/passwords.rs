@@ -1,8 +1,11 @@
 //! Steps about the password: who must give it, and who could read it.
 
 use crate::{
-    base::redact::names::{Kind, mentions},
-    manifest::{Index, ManifestSet, ObjectKey, Workload, applications::Usage, json},
+    base::redact::{
+        names::{Kind, mentions},
+        placeholder::is_placeholder,
+    },
+    manifest::{Index, ManifestSet, Object, ObjectKey, Place, Workload, applications::Usage, json},
     plan::spec::declare,
     rules::Facts,
     scenario::steps::{Failure, Premise, Step, World, caveat, stage::Stage, world::runtime::Instance},
@@ -16,12 +19,6 @@ const AWKWARD: &str = "p/w+d==&\"\\ $x'#";
 
 /// What the document's `openssl rand -base64 32` may give.
 const BASE64: &str = "q7/Zk+3vTn0x//8bRw+YdL5sJm2HcA9uEe1oGi4PfX0=";
-
-/// A password with these letters in a row is a placeholder.
-const PLACEHOLDERS: &str = "changeit changeme changethis fillmein passwordhere placeholder replaceme replacethis replacewith yourpassword \
-    yourredispassword yoursecret";
-/// These are placeholders if they are the whole password. `foobared` is the example in redis.conf.
-const PLACEHOLDER_WORDS: &str = "dummy example fixme foobared password redacted secret tbd todo";
 
 /// The password in the manifests.
 struct Source {
@@ -71,7 +68,9 @@ impl Stage {
         }
         let readable = |(mode, volume): &(u64, String)| {
             let seen = format!("{secret} is mounted with mode {mode:04o}: every user of the container can read it");
-            Failure::violated_at(object.place_of(&format!("{volume}/secret/defaultMode")), seen).fixed_by("Give its files the mode 0400.")
+            Failure::violated_at(object.place_of(&format!("{volume}/secret/defaultMode")), seen)
+                .titled(&format!("the password file has mode {mode:04o}, so every user can read it"))
+                .fixed_by("Give its files the mode 0400.")
         };
         Failure::all(modes.iter().filter(|(mode, _)| mode & 0o007 != 0).map(readable))
     }
@@ -99,16 +98,6 @@ fn mounted_modes(workload: &Workload<'_>, secret: &str, key: &str) -> Vec<(u64, 
 async fn the_secret_is_mounted(world: &mut World) -> Step {
     world.asks_one_workload()?;
     world.stage.password_is_mounted_privately()
-}
-
-fn is_placeholder(password: &str) -> bool {
-    let password = password.to_lowercase();
-    let letters: String = password.matches(char::is_alphabetic).collect();
-    let has_words = PLACEHOLDERS.split(' ').any(|words| letters.contains(words));
-    let is_word = PLACEHOLDER_WORDS.split(' ').any(|word| word == password);
-    let is_blank = password.chars().all(|letter| "x*.".contains(letter));
-    let is_in_brackets = password.starts_with('<') && password.ends_with('>');
-    has_words || is_word || is_blank || is_in_brackets
 }
 
 /// The password in the manifests must not be a text such as `change me`, `placeholder`, `todo` or `<password>`, however it is spelt.
@@ -202,7 +191,6 @@ impl World {
 }
 
 /// The password must be a Secret that is mounted as a private file, and no readable copy of it may exist in the container.
-/// Fix: Write the password only to files that others cannot read: run `umask 077` first.
 #[then("the password is in a file that other users cannot read")]
 async fn the_password_is_in_a_file(world: &mut World) -> Step {
     world.asks_one_workload()?;
@@ -220,10 +208,34 @@ async fn the_password_is_in_a_file(world: &mut World) -> Step {
         [] => Err(Failure::broken(format!("cannot search {container}: {}", String::from_utf8_lossy(&output.stderr)))),
         [_] => Ok(()),
         [ref copies @ .., _] => {
-            Err(Failure::violated(format!("the password is also in {}, which every user of the container can read", copies.join(", ")))
-                .pointing_to(world.stage.place_of_field("/command")))
+            let seen = format!("the password is also in {}, which every user of the container can read", copies.join(", "));
+            let failure = Failure::violated(seen).titled("a copy of the password is in a file that every user can read");
+            Err(match writer_without_umask(&object, copies[0]) {
+                Some((name, place)) => failure.pointing_to(Some(place)).fixed_by(format!(
+                    "Let the user of Redis own the file. Then run `umask 077` first in container {name}: each container has its own umask."
+                )),
+                None => failure.pointing_to(world.stage.place_in_config_maps(copies[0])).fixed_by(format!(
+                    "Let the user of Redis own {}, with the mode 600, in each script that writes it.",
+                    copies.join(" and ")
+                )),
+            })
         }
     }
+}
+
+/// The name and the command of the first container that names a file and sets no umask.
+fn writer_without_umask(workload: &Object, file: &str) -> Option<(String, Place)> {
+    let pod = Workload::of(workload)?.pod_spec();
+    for list in ["initContainers", "containers"] {
+        for (pointer, container) in workload.items_at(&format!("{pod}/{list}")) {
+            let has = |field: &str, text: &str| container[field].to_string().contains(text);
+            let sets_umask = has("command", "umask") || has("args", "umask");
+            if let Some(field) = ["command", "args"].into_iter().find(|field| has(field, file) && !sets_umask) {
+                return Some((json::text(container, "/name").to_owned(), workload.place_of(&format!("{pointer}/{field}"))));
+            }
+        }
+    }
+    None
 }
 
 declare!(runs_with_an_awkward_password: StartsRedis);
@@ -269,6 +281,7 @@ async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
     match (world.redis_becomes_ready(None).await, sed) {
         (Err(failure), Some((_, place))) if failure.is_violation() => {
             Err(Failure::violated_at(place, format!("{failure}; sed takes characters of the password for its own syntax"))
+                .titled("sed breaks a password with special characters")
                 .fixed_by("Append the password to the config file with `printf`, in quotes, and not with `sed`."))
         }
         (ready, _) => ready,
@@ -290,5 +303,16 @@ mod tests {
         let pod = crate::manifest::Object::made(pod, crate::manifest::Place::default());
         let modes = mounted_modes(&Workload::of(&pod).expect("a pod"), "s", "k");
         assert_eq!(modes.iter().map(|(mode, _)| *mode).collect::<Vec<_>>(), expected);
+    }
+
+    #[rstest::rstest]
+    #[case("cp a /c/r.conf", "redis-server /c/r.conf", Some("init"))]
+    #[case("umask 077; cp a /c/r.conf", "redis-server /c/r.conf", Some("redis"))]
+    #[case("umask 077; cp a /c/r.conf", "umask 077; redis-server /c/r.conf", None)]
+    fn a_umask_is_advised_only_where_it_is_missing(#[case] init: &str, #[case] main: &str, #[case] expected: Option<&str>) {
+        let containers = format!("initContainers: [{{name: init, args: ['{init}']}}], containers: [{{name: redis, args: ['{main}']}}]");
+        let pod = format!("{{apiVersion: v1, kind: Pod, metadata: {{name: a}}, spec: {{{containers}}}}}");
+        let set = ManifestSet::parse(&pod, "a.yaml").expect("manifests");
+        assert_eq!(writer_without_umask(&set.objects[0], "/c/r.conf").map(|(name, _)| name).as_deref(), expected);
     }
 }

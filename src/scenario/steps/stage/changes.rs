@@ -8,6 +8,7 @@ use serde_json::Value;
 
 /// The name of the volume and the folder that the variant `tls` adds.
 const OF_TLS: &str = "redis-conformance-tls";
+const MIN_REPLICAS: &str = "min-replicas-to-write";
 /// Fields by a part of their pointer, each with its name in a report. The first that fits counts.
 const FIELDS: [(&str, &str); 10] = [
     ("/spec/replicas", "replica count"),
@@ -80,6 +81,10 @@ fn of_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {
             continue;
         };
         for setting in server.config.changed_since(&before.config) {
+            if setting == MIN_REPLICAS && server.config.value(setting) == Some("0") {
+                records.extend(before.config.value(setting).map(without_min_replicas));
+                continue;
+            }
             let subject = match setting {
                 "requirepass" | "masterauth" => "password".to_owned(),
                 _ if setting.starts_with("tls-") || setting == "port" && server.tls.is_some() => "TLS".to_owned(),
@@ -94,6 +99,11 @@ fn of_settings(read: &ManifestSet, changed: &ManifestSet) -> Vec<Assumption> {
         }
     }
     records
+}
+
+fn without_min_replicas(written: &str) -> Assumption {
+    let text = format!("the run turned `{MIN_REPLICAS} {written}` off: with it, a Redis without replicas refuses every write");
+    Assumption::new(Kind::Caveat, Effect::Helps, format!("with `{MIN_REPLICAS}` turned off"), text)
 }
 
 fn holds_settings(Difference { key, pointer, .. }: &Difference) -> bool {
