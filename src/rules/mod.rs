@@ -56,6 +56,7 @@ pub(crate) use repairs::{
 };
 pub(crate) use stand_ins::{Lack, StandIn};
 pub(crate) use start::{refused_service, repaired_build, repaired_in_copy};
+pub(crate) use start_script::ADVICE as START_SCRIPT_ADVICE;
 pub(crate) use uses::{fold_losses, priority, tolerates_loss};
 pub(crate) use workers::of_worker;
 

@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// What the script does. Asking alone is not enough: until a failover ends, the Sentinels name the master that is gone.
-pub(super) const ADVICE: &str = "At each start, ask the Sentinels for the master. Follow it once it answers: until their failover ends \
+pub(crate) const ADVICE: &str = "At each start, ask the Sentinels for the master. Follow it once it answers: until their failover ends \
     they name the old address, so ask again. `redis-conformance fix` tries such a script.";
 
 /// The epoch is read before the address, and so are the replicas: a failover that ends between two questions then costs one more round.

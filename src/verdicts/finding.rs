@@ -21,7 +21,7 @@ pub struct Finding {
     pub severity: Severity,
     /// Whether a run proved it.
     pub basis: Basis,
-    /// The title of its rule. [`Finding::title`] has one for every finding.
+    /// The title of its rule, or that which its step states. [`Finding::title`] has one for every finding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) title: Option<String>,
     /// What happened and why.

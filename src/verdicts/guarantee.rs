@@ -199,6 +199,7 @@ impl ScenarioResult {
             history: None,
             survival: None,
             retried: None,
+            stated_title: None,
         }
     }
 }

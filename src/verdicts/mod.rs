@@ -104,6 +104,9 @@ pub struct ScenarioResult {
     /// Why, where that is known as data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
+    /// What its step expected and saw, in one sentence. [`ScenarioResult::title`] has one for every result.
+    #[serde(default, rename = "title", skip_serializing_if = "Option::is_none")]
+    pub(crate) stated_title: Option<String>,
     /// Why it did not try its guarantee. JSON has it among the findings.
     #[serde(skip)]
     pub(crate) gap: Option<Gap>,

@@ -1,8 +1,12 @@
-//! The title of a problem: one short sentence without a path or a log. A rule has its own; any other comes from what was seen.
+//! The title of a problem: one short sentence without a path or a log. It is never a piece of a message.
+//!
+//! A rule has its own title, and a step states one from what it expected and saw. A message that is such a sentence as a whole serves too.
+//! The fallback only names what was expected, behind `Not met:`.
 
 use super::{
     Outcome, ScenarioResult,
-    finding::{Finding, Severity},
+    finding::{Finding, Gap, Severity},
+    step_and_message,
 };
 
 /// In characters.
@@ -10,34 +14,38 @@ const LONGEST_TITLE: usize = 100;
 /// A longer text in quotes is a reply or a line of a log.
 const LONGEST_QUOTE: usize = 40;
 const FEWEST_WORDS: usize = 3;
-/// What follows one of these in a message is evidence, a location or a consequence.
-const DETAILS: [&str; 7] = ["\n", ": ", "; ", ". ", " (", ", at ", ", so "];
 const FILE_TYPES: [&str; 9] = ["conf", "env", "feature", "json", "md", "sh", "tpl", "yaml", "yml"];
 
 /// A sentence may begin with a name, such as `redis-0` or `maxmemory`, which must keep its case. These words are no names.
-const OPENERS: &str = "a after all an at both clients container each every interrupted it its no none not nothing one only pod pods \
-    some the there these this three two up waited when with without writes";
+const OPENERS: &str = "a acknowledged after all an at both clients container database each every interrupted it its no none not nothing one only pod \
+    pods port some the there these this three timed two up waited when with without writes";
 
 impl Finding {
     /// Whether a rule made it.
     pub(crate) fn is_of_rule(&self) -> bool {
-        self.title.is_some()
+        self.title.is_some() && self.has_id_of_words()
     }
 
-    /// Derived on demand, so that it holds no secret that was taken out of the text.
+    /// Such as `section-not-found`. Any other id is a guarantee's.
+    fn has_id_of_words(&self) -> bool {
+        self.id.starts_with(|first: char| first.is_ascii_lowercase())
+    }
+
     pub(crate) fn title(&self) -> String {
-        if let Some(title) = self.title.clone().or_else(|| of_message(&self.text)) {
+        if let Some(title) = first_title([self.title.as_deref(), Some(&self.text)]) {
             return title;
         }
-        match self.severity {
-            Severity::Untested => "A part of the deployment was not tested".into(),
+        if !self.has_id_of_words() {
+            return not_met("", &self.subject, &self.id);
+        }
+        if self.id == "not-tested" {
+            let title = format!("{} was not tested", self.subject);
+            return if is_title(&title) && !self.subject.is_empty() { title } else { "A part of the deployment was not tested".into() };
+        }
+        match (self.severity, self.gap) {
+            (Severity::Error, Some(Gap::Blocked)) => "A fault keeps guarantees from being tested".into(),
             _ if self.id == super::SURVIVAL => "Redis does not survive an event".into(),
-            // Such as `section-not-found`. Any other id is a guarantee's.
-            _ if self.id.starts_with(|first: char| first.is_ascii_lowercase()) => {
-                self.id[..1].to_uppercase() + &self.id[1..].replace('-', " ")
-            }
-            Severity::Error => of_violation(&self.subject),
-            Severity::Warning => format!("The manifests do not follow a recommendation of {}", self.id),
+            _ => self.id[..1].to_uppercase() + &self.id[1..].replace('-', " "),
         }
     }
 }
@@ -45,53 +53,42 @@ impl Finding {
 impl ScenarioResult {
     /// Why it did not pass.
     pub(crate) fn title(&self) -> String {
-        if let Some(title) = self.causes().next().map(Finding::title).or_else(|| of_message(self.first_line())) {
+        if let Some(cause) = self.causes().next() {
+            return cause.title();
+        }
+        if let Some(title) = first_title([self.stated_title.as_deref(), Some(self.first_line())]) {
             return title;
         }
-        match self.outcome {
-            Outcome::Failed { .. } if self.is_blocked() => "A step that prepares the test fails".into(),
-            Outcome::Failed { .. } => of_violation(&self.promise),
-            Outcome::Passed => "A container does not start".into(),
-            Outcome::Broken { .. } => "The test itself failed".into(),
-            Outcome::Skipped { .. } | Outcome::Unsupported { .. } => "A scenario could not be tested".into(),
-        }
+
+        let step = step_and_message(&self.outcome).0;
+        let (title, without_names) = match self.outcome {
+            Outcome::Failed { .. } => return not_met(step, &self.promise, &self.guarantee),
+            Outcome::Passed => return "A container does not start".into(),
+            Outcome::Broken { .. } => (format!("No verdict on whether {}", without_keyword(step)), "The test itself failed"),
+            Outcome::Skipped { .. } | Outcome::Unsupported { .. } => {
+                (format!("Not tested: {}", self.scenario), "A scenario was not tested")
+            }
+        };
+        let lacks_step = step.is_empty() && matches!(self.outcome, Outcome::Broken { .. });
+        if is_title(&title) && !lacks_step { title } else { without_names.into() }
     }
 }
 
-fn of_violation(promise: &str) -> String {
-    let title = format!("Not met: {promise}");
-    if is_title(&title) { title } else { "The deployment does not do what a step expects".into() }
+/// The fallback for a violation. It names the step if that fits, or else the guarantee.
+pub(crate) fn not_met(step: &str, promise: &str, guarantee: &str) -> String {
+    let expectations = [without_keyword(step), promise].into_iter().filter(|expected| !expected.is_empty());
+    let title = expectations.map(|expected| format!("Not met: {expected}")).find(|title| is_title(title));
+    title.unwrap_or_else(|| format!("Not met: a step of {guarantee}"))
 }
 
-/// The first clause of a message, with the expected value if there is room.
-fn of_message(message: &str) -> Option<String> {
-    let message = without_wait(message);
-    let seen = first_clause(message);
-    let details = &message[seen.len()..];
-    let seen = with_short_field(seen);
-    let expected = details.strip_prefix("; expected ").map(|rest| format!("{seen}, expected {}", first_clause(rest)));
-    let title = expected.into_iter().chain([seen]).find(|text| is_title(text))?;
-    Some(capitalized(title.trim_end_matches(['.', ':'])))
+fn without_keyword(step: &str) -> &str {
+    step.split_once(' ').map_or(step, |(_keyword, text)| text)
 }
 
-/// The message without `after 60 s: `.
-fn without_wait(message: &str) -> &str {
-    match message.split_once(" s: ") {
-        Some((start, rest)) if start.strip_prefix("after ").is_some_and(|seconds| seconds.parse::<f64>().is_ok()) => rest,
-        _ => message,
-    }
-}
-
-/// The clause with only the last two names of the field that ends it.
-fn with_short_field(clause: &str) -> String {
-    let Some((start, pointer)) = clause.split_once(" at /spec/") else { return clause.to_owned() };
-    let names: Vec<&str> = pointer.split('/').filter(|name| name.parse::<usize>().is_err()).collect();
-    format!("{start} at {}", names[names.len().saturating_sub(2)..].join("."))
-}
-
-fn first_clause(text: &str) -> &str {
-    let end = DETAILS.iter().filter_map(|separator| text.find(separator)).min();
-    &text[..end.unwrap_or(text.len())]
+/// A stated title is checked again, because it grows when a secret is taken out.
+fn first_title(texts: [Option<&str>; 2]) -> Option<String> {
+    let text = texts.into_iter().flatten().find(|text| is_title(text))?;
+    Some(capitalized(text.trim_end_matches(['.', ':'])))
 }
 
 /// Whether the text can stand as a title.
@@ -107,8 +104,12 @@ fn has_log(text: &str) -> bool {
     has_long_quote || text.contains("***") || text.contains(|letter: char| letter.is_control() || matches!(letter, '{' | '…'))
 }
 
-/// `shop/redis` is the name of an object.
+/// `shop/redis` is the name of an object, and a URL that of a request.
 fn is_path(word: &str) -> bool {
+    if word.starts_with("http://") {
+        return false;
+    }
+
     let word = word.trim_matches(['"', '`', '(', ')', ',']).trim_end_matches('.');
     let name = word.split(':').next().unwrap_or_default();
     let is_file = name.rsplit_once('.').is_some_and(|(_, extension)| FILE_TYPES.contains(&extension));
@@ -124,29 +125,46 @@ pub(crate) fn capitalized(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rstest::rstest;
 
-    fn title(message: &str) -> String {
-        ScenarioResult::sample("A-1", Outcome::Failed { step: String::new(), message: message.into() }).title()
+    fn failed(step: &str, message: &str) -> ScenarioResult {
+        ScenarioResult::sample("A-1", Outcome::Failed { step: step.into(), message: message.into() })
     }
 
-    #[rstest::rstest]
-    #[case("Sentinel does not start: container sentinel crash-loops: its log: *** FATAL CONFIG", "Sentinel does not start")]
-    #[case("appendonly is \"no\"; expected \"yes\", at k8s/redis.yaml:3", "appendonly is \"no\", expected \"yes\"")]
-    #[case("after 60 s: the Service shop/redis has no endpoint\nmore", "The Service shop/redis has no endpoint")]
-    #[case("Pod a/b has 1 at /spec/containers/0/resources/limits/cpu; expected 2", "Pod a/b has 1 at limits.cpu, expected 2")]
-    #[case("the backup fails at README.md:12 (exit code 1)", "Not met: A promise")]
-    #[case("GET k answers \"ERR: no\"", "Not met: A promise")]
-    #[case("redis-0: Ready to accept connections", "Not met: A promise")]
-    fn a_title_is_the_first_clause_if_that_is_a_plain_sentence(#[case] message: &str, #[case] expected: &str) {
-        assert_eq!(title(message), expected);
+    #[rstest]
+    #[case::stated(Some("the claim has 1Gi, expected 10Gi"), "its size differs", "The claim has 1Gi, expected 10Gi")]
+    #[case::whole(None, "a pod with the label app: web is kept out\nmore", "A pod with the label app: web is kept out")]
+    #[case::never_cut(None, "a pod with the label app: web is kept out, at a.yaml:3", "Not met: the backup is whole")]
+    #[case::a_log(None, "Sentinel does not start: *** FATAL CONFIG", "Not met: the backup is whole")]
+    #[case::stated_with_a_path(Some("the files in /data are empty"), "the files are empty", "The files are empty")]
+    fn a_title_is_stated_or_a_whole_message_or_names_the_step(#[case] stated: Option<&str>, #[case] message: &str, #[case] expected: &str) {
+        let result = ScenarioResult { stated_title: stated.map(Into::into), ..failed("Then the backup is whole", message) };
+        assert_eq!(result.title(), expected);
+    }
+
+    #[test]
+    fn a_step_with_a_path_leaves_the_fallback_to_its_guarantee() {
+        assert_eq!(failed("Then the file \"a.yaml\" is present", "no").title(), "Not met: A promise");
+    }
+
+    #[test]
+    fn a_step_without_a_verdict_is_named() {
+        let broken = Outcome::Broken { step: "Then the answer is 3".into(), message: "see a.yaml".into() };
+        assert_eq!(ScenarioResult::sample("A-1", broken).title(), "No verdict on whether the answer is 3");
+    }
+
+    #[test]
+    fn the_title_of_a_step_makes_no_finding_one_of_a_rule() {
+        let titled = |id| Finding { title: Some("No budget is set".into()), ..Finding::warning(id, String::new(), String::new(), None) };
+        assert_eq!(["no-budget", "HA-11"].map(|id| titled(id).is_of_rule()), [true, false]);
     }
 
     proptest::proptest! {
         #![proptest_config(crate::seeded(128))]
 
         #[test]
-        fn no_message_gives_a_long_title_or_one_with_a_path(message in "(the |é|word |: |; expected |\"|\n| /data | a\\.yaml:3 ){0,60}") {
-            let title = title(&message);
+        fn no_text_gives_a_long_title_or_one_with_a_path(text in "(the |é|word |: |; expected |\"|\n| /data | a\\.yaml:3 ){0,60}") {
+            let title = ScenarioResult { stated_title: Some(text.clone()), ..failed(&text, &text) }.title();
             assert!((1..=LONGEST_TITLE).contains(&title.chars().count()), "{title}");
             assert!(!title.contains(['/', '\n']) && !title.contains("yaml"), "{title}");
         }

@@ -49,6 +49,7 @@ impl Verdict {
                 evidence: None,
                 history: None,
                 retried: None,
+                stated_title: None,
                 ..scenario.clone()
             }));
         }

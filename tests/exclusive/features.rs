@@ -160,7 +160,7 @@ fn a_guarantee_of_the_next_version_fails_on_any_distribution() {
 
 #[test]
 #[ignore = "slow: runs every mutant"]
-fn no_mutant_survives() {
+fn no_mutant_survives_or_lacks_a_title() {
     let _alone = alone();
     // That everything holds unchanged is what `tests/guarantees.rs` says.
     let (code, report) = run(&["mutate", "--baseline", "skip"]);
@@ -168,5 +168,9 @@ fn no_mutant_survives() {
     assert_eq!(mutants.len(), redis_conformance::mutants::all().count());
     let others: Vec<_> = mutants.iter().filter(|mutant| mutant["fate"] != "killed").collect();
     assert!(others.is_empty(), "{others:#?}");
+
+    let is_fallback = |title: &str| title.starts_with("Not met") || title == "Redis does not survive an event";
+    let untitled: Vec<_> = mutants.iter().filter(|mutant| mutant["finding"]["title"].as_str().is_none_or(is_fallback)).collect();
+    assert!(untitled.is_empty(), "state a title with `Failure::titled`: {untitled:#?}");
     assert_eq!(code, Some(0));
 }

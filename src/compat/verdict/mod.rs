@@ -27,7 +27,7 @@ macro_rules! scenario_result {
 
         impl From<ScenarioResult> for engine::ScenarioResult {
             fn from(result: ScenarioResult) -> Self {
-                Self::from_stored(Self { $($field: result.$field,)+ gap: None, qualifiers: Vec::new(), assumed: Vec::new(), last_step: None, step_lines: Vec::new(), checks: Vec::new() })
+                Self::from_stored(Self { $($field: result.$field,)+ gap: None, qualifiers: Vec::new(), assumed: Vec::new(), last_step: None, step_lines: Vec::new(), checks: Vec::new(), stated_title: None })
             }
         }
     };

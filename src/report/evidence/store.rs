@@ -191,7 +191,9 @@ fn point_to(root: &Path, run_id: &str) -> io::Result<()> {
 }
 
 fn texts_of(finding: &mut crate::verdicts::finding::Finding) -> impl Iterator<Item = &mut String> {
-    finding.evidence.iter_mut().chain([&mut finding.text]).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
+    let is_of_rule = finding.is_of_rule();
+    let of_step = finding.title.as_mut().filter(|_| !is_of_rule);
+    finding.evidence.iter_mut().chain([&mut finding.text]).chain(of_step).chain(finding.fix.as_mut().map(|fix| &mut fix.text))
 }
 
 /// Gives a finding the line that it names, and takes secrets out of both.
@@ -216,7 +218,7 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     for finding in &mut result.findings {
         redact_finding(redactor, &mut excerpts, finding);
     }
-    for told in causes.chain(&mut result.notes).chain(&mut result.retried) {
+    for told in causes.chain(&mut result.notes).chain(&mut result.retried).chain(&mut result.stated_title) {
         *told = clean(told);
     }
     for record in &mut result.assumed {

@@ -31,6 +31,8 @@ pub(crate) struct StartKey {
 pub(crate) struct FailedStart {
     /// The guarantee whose scenario saw it.
     pub(crate) guarantee: String,
+    /// Empty if the failure has none.
+    pub(crate) title: String,
     pub(crate) message: String,
     pub(crate) cause: Option<Cause>,
     pub(crate) places: Vec<Place>,

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 /// One term that is wrong, and how to correct it.
 #[derive(Debug)]
 pub(crate) struct Blame {
+    pub(crate) title: String,
     pub(crate) text: String,
     pub(crate) change: Option<String>,
     pub(crate) place: Option<Place>,
@@ -14,11 +15,13 @@ pub(crate) struct Blame {
 
 impl Blame {
     pub(crate) fn of_firing(alert: &Rule, change: Option<String>) -> Self {
-        Self { text: format!("an alert fires: {}", alert.name), change, place: Some(alert.place.clone()) }
+        let title = format!("the alert {} fires when it should not", alert.name);
+        Self { title, text: format!("an alert fires: {}", alert.name), change, place: Some(alert.place.clone()) }
     }
 
     fn of(alert: &Rule, text: &str, change: Option<String>) -> Self {
-        Self { text: format!("{} does not fire: {text}", alert.name), change, place: Some(alert.place.clone()) }
+        let title = format!("the alert {} does not fire in time", alert.name);
+        Self { title, text: format!("{} does not fire: {text}", alert.name), change, place: Some(alert.place.clone()) }
     }
 }
 
@@ -32,6 +35,7 @@ pub(crate) fn wrong_labels<'s>(owner: &str, place: &Place, selector: &Selector, 
             _ => (format!("{label}={value:?}"), format!("In {owner}, let the matcher for `{label}` accept {value:?}.")),
         };
         Blame {
+            title: format!("the matcher for `{label}` in {owner} selects no series"),
             text: format!("`{selector}` of {owner} misses the series, which has {has}"),
             change: Some(change),
             place: Some(place.clone()),
@@ -125,7 +129,12 @@ fn missing_alert(rules: &[Rule], course: &Course, what: &str) -> Option<Blame> {
         return Some(Blame::of(alert, "without a scrape `redis_up` has no value, and only `up` shows that", Some(change)));
     }
     let text = format!("no alert reads `{}`, which shows {what}", signal.name());
-    Some(Blame { text, change: Some(format!("Add an alert on `{query}`.")), place: None })
+    Some(Blame {
+        title: format!("no alert reads `{}`", signal.name()),
+        text,
+        change: Some(format!("Add an alert on `{query}`.")),
+        place: None,
+    })
 }
 
 /// The change for an alert that fires before `shortest` has passed.

@@ -30,7 +30,8 @@ pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Adv
     if let (Outcome::Failed { message, .. }, None) = (&result.outcome, &result.survival) {
         if result.errors().next().is_none() {
             let seen = result.cause.as_ref().map_or(message, |cause| &cause.text);
-            result.findings.push(Finding { severity: Severity::Error, subject: case.promise.clone(), ..advice.into_warning(case, seen) });
+            let warning = advice.into_warning(case, result.title(), seen);
+            result.findings.push(Finding { severity: Severity::Error, subject: case.promise.clone(), ..warning });
         } else if let Some(cause) = result.findings.iter_mut().find(|finding| finding.severity == Severity::Error) {
             cause.fix = cause.fix.take().or(advice.fix);
         }

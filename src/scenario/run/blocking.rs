@@ -58,6 +58,7 @@ fn spread_failed_deployments(cases: &[Case], results: &mut [ScenarioResult]) {
             if let Some(step) = result.steps.last().filter(|_| follows_from(&base, case, result)) {
                 result.outcome = Outcome::Failed { step: step.text.clone(), message: step_and_message(&base.outcome).1.to_owned() };
                 (result.cause, result.manifests, result.gap) = (base.cause.clone(), base.manifests.clone(), None);
+                result.stated_title.clone_from(&base.stated_title);
                 result.findings = base.causes().cloned().collect();
             }
         }

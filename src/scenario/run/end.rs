@@ -84,6 +84,9 @@ impl End {
             result.step_lines = self.failed_lines;
             result.manifests = failure.places().to_vec();
             result.cause = failure.cause().cloned();
+            // A later stage may have replaced the outcome.
+            let is_its_outcome = failure.clone().at(String::new()).standing() == self.outcome.standing();
+            result.stated_title = failure.title().filter(|_| is_its_outcome).map(str::to_owned);
             result.findings = failure.findings().iter().map(|finding| Finding { events: Vec::new(), ..finding.clone() }).collect();
             if failure.is_blocked() {
                 result.block();

@@ -200,6 +200,7 @@ impl Runner {
             history: None,
             survival: None,
             retried: None,
+            stated_title: None,
         }
     }
 

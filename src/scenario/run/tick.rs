@@ -23,8 +23,8 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
 
     // Did the user's own manifests run?
     let crash = world.stage.left_out_exporters().into_iter().next();
-    if let Some(Crash { cause, places, .. }) = crash.clone().filter(|_| case.is_tagged(DEPLOYS)) {
-        return Err(Failure::violated(&cause.text).standing_at(places).caused_by(cause));
+    if let Some(crash) = crash.clone().filter(|_| case.is_tagged(DEPLOYS)) {
+        return Err(crash.into());
     }
 
     // Is the observation clean?

@@ -66,7 +66,8 @@ impl Trial {
     /// The error that `verify` reports in the scenario that killed the mutant.
     fn answer(&self, mutated: &[ScenarioResult]) -> Option<Finding> {
         let killing = mutated.iter().find(|result| matches!(self.fate(&[], std::slice::from_ref(result)), Fate::Killed { .. }))?;
-        killing.findings().into_iter().find(|finding| finding.severity == Severity::Error)
+        let error = killing.findings().into_iter().find(|finding| finding.severity == Severity::Error)?;
+        Some(Finding { title: Some(error.title()), ..error })
     }
 
     fn fate(&self, baseline: &[ScenarioResult], mutated: &[ScenarioResult]) -> Fate {

@@ -32,10 +32,10 @@ pub(crate) struct Advice {
 
 impl Advice {
     /// A finding with the id of the guarantee.
-    pub(crate) fn into_warning(self, case: &Case, seen: &str) -> Finding {
+    pub(crate) fn into_warning(self, case: &Case, title: String, seen: &str) -> Finding {
         let suffix = self.place.as_ref().map(|place| format!(", at {place}")).unwrap_or_default();
         let text = seen.strip_suffix(&suffix).unwrap_or(seen).to_owned();
-        Finding { fix: self.fix, ..Finding::warning(&case.guarantee, case.scenario.name.clone(), text, self.place) }
+        Finding { title: Some(title), fix: self.fix, ..Finding::warning(&case.guarantee, case.scenario.name.clone(), text, self.place) }
     }
 }
 

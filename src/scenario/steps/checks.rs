@@ -30,14 +30,20 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
     let answers = ask_master(world, command).await?;
     Failure::all(answers.iter().filter_map(|answer| {
         if answer.status.is_silence() {
-            return Some(Failure::violated(format!("{} gets no answer: {}", command.split(' ').next()?, answer.text)));
+            return Some(
+                Failure::violated(format!("{} gets no answer: {}", command.split(' ').next()?, answer.text))
+                    .titled(&format!("{} gets no answer from Redis", command.split(' ').next()?)),
+            );
         }
         if let Some(doubt) = answer.status.doubt().filter(|_| expected == "ERR") {
             return Some(Failure::broken(format!("Redis answers {:?}; {doubt}", answer.text)));
         }
         let is_expected = answer.text == expected || answer.status.is_error() && answer.text.split(' ').next() == Some(expected);
         let on = if answers.len() > 1 { format!(" on {}", answer.origin.title) } else { String::new() };
-        let failure = Failure::violated(format!("Redis answers {:?}{on} and not {expected:?}", answer.text));
+        let failure = Failure::violated(format!("Redis answers {:?}{on} and not {expected:?}", answer.text))
+            .titled(&format!("Redis does not answer with {expected:?}"))
+            .titled(&format!("`{command}` is not answered with {expected:?}"))
+            .titled(&format!("`{command}` is answered with {:?}, expected {expected:?}", answer.text));
         (!is_expected).then(|| failure.pointing_to(answer.origin.place.clone().filter(|_| command.to_uppercase().starts_with("CONFIG "))))
     }))?;
     let texts: Vec<String> = answers.iter().map(|answer| format!("\"{}\"", answer.text)).collect();

@@ -114,8 +114,10 @@ impl World {
     pub(crate) async fn command(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Value> {
         match self.reply(endpoint, words).await?.answer {
             Answer::Value(value) => Ok(value.to_json()),
-            Answer::Refused(reason) => Err(Failure::violated(format!("{} is refused: {reason}", words.join(" ")))),
-            Answer::Unknown(reason) => Err(Failure::violated(format!("{} gets no answer: {reason}", words.join(" ")))),
+            Answer::Refused(reason) => Err(Failure::violated(format!("{} is refused: {reason}", words.join(" ")))
+                .titled(&format!("Redis refuses {}", words.first().copied().unwrap_or_default()))),
+            Answer::Unknown(reason) => Err(Failure::violated(format!("{} gets no answer: {reason}", words.join(" ")))
+                .titled(&format!("{} gets no answer from Redis", words.first().copied().unwrap_or_default()))),
         }
     }
 
@@ -211,7 +213,11 @@ impl World {
         let seen = format!("clients could not write for {:.2} s", time.as_secs_f64());
         if !has_ended {
             let reason = ledger.outage().map(|failed| format!(": {}", failed.reason)).unwrap_or_default();
-            return Err(unless_stalled(&run, Failure::violated(format!("{seen}, and writes never came through again{reason}"))));
+            return Err(unless_stalled(
+                &run,
+                Failure::violated(format!("{seen}, and writes never came through again{reason}"))
+                    .titled("clients cannot write any more after the fault"),
+            ));
         }
         if time > limit {
             return Err(unless_stalled(&run, Failure::late(format!("{seen}, and the limit is {:.2} s", limit.as_secs_f64()))));
@@ -285,9 +291,12 @@ async fn judge_shortened(world: &mut World, run: &Run, comparison: &Comparison, 
     let late = late.map(|save| format!("`save \"{save}\"` takes no snapshot of these writes within {} s", bound.as_secs()));
     if comparison.missed_unix_ns.iter().any(|at| *at < old_until_ns) {
         let Some(late) = late else {
-            return Err(diagnose::lost(world, run, format!("writes are lost that Redis had saved before the fault: {comparison}")).await);
+            return Err(diagnose::lost(world, run, format!("writes are lost that Redis had saved before the fault: {comparison}"))
+                .await
+                .titled("writes are lost that Redis had saved before the fault"));
         };
-        let failure = Failure::violated(format!("{late}, and the append-only file is off: {comparison}"));
+        let failure = Failure::violated(format!("{late}, and the append-only file is off: {comparison}"))
+            .titled(&format!("writes older than {} s are lost, because snapshots are too rare", bound.as_secs()));
         return Err(failure.pointing_to(world.stage.place_of_setting(&["save"])).fixed_by(format!("Add `save {} 1`.", bound.as_secs())));
     }
     let needed = masters.iter().filter_map(|master| if let Persistence::Snapshot { changes } = master { Some(*changes) } else { None });
@@ -360,7 +369,7 @@ async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
 pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> Step {
     if !comparison.is_whole() {
         let run = world.run().await?;
-        return Err(diagnose::lost(world, &run, comparison.to_string()).await);
+        return Err(diagnose::lost(world, &run, comparison.to_string()).await.titled(&comparison.summary()));
     }
     qualify_unless_writes_met_a_fault(world);
     world.stage.note(comparison.to_string());
@@ -381,9 +390,9 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
     let written = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault).count();
     let kept = written.saturating_sub(comparison.missed_unix_ns.iter().filter(|at| **at < fault).count());
     if kept > 0 {
-        return Err(
-            Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}")).pointing_to(world.stage.place_of_data())
-        );
+        return Err(Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}"))
+            .titled(&format!("{kept} acknowledged writes are still there, expected none"))
+            .pointing_to(world.stage.place_of_data()));
     }
     milder::qualify_total_loss(world);
     world.grounds.allows_loss = true;
@@ -419,7 +428,10 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
         return Ok(());
     }
     let what = if earlier > 0 { "writes from before the fault".to_owned() } else { format!("{lost_ms} ms of writes") };
-    Err(diagnose::lost(world, &run, format!("{what} are lost: {comparison}")).await)
+    Err(diagnose::lost(world, &run, format!("{what} are lost: {comparison}"))
+        .await
+        .titled(&comparison.summary())
+        .titled(&format!("{what} are lost")))
 }
 
 declare!(the_outage_lasts: IgnoresData);
@@ -468,7 +480,8 @@ async fn one_single_redis_answered(world: &mut World) -> Step {
         _ => Err(Failure::violated_at(
             world.stage.redis_object()?.place_of("/spec/replicas"),
             format!("several Redis answered at the same time: {view}"),
-        )),
+        )
+        .titled("several Redis answered at the same time, expected one")),
     }
 }
 

@@ -7,6 +7,7 @@ use crate::{
     verdicts::{
         Cause, Outcome,
         finding::{Correction, Finding, Fix},
+        title::is_title,
     },
 };
 use std::fmt;
@@ -18,6 +19,7 @@ pub type Step<T = ()> = Result<T, Failure>;
 #[derive(Clone, Debug)]
 pub struct Failure {
     why: Why,
+    title: Option<Box<str>>,
     places: Vec<Place>,
     cause: Option<Box<Cause>>,
     findings: Box<[Finding]>,
@@ -59,12 +61,38 @@ enum Why {
 impl Failure {
     /// The manifests violate the guarantee. The text says what was seen.
     pub fn violated(seen: impl Into<String>) -> Self {
-        Self::of(Why::Violated(seen.into()))
+        let seen = seen.into();
+        Self::of(Why::Violated(seen.clone())).titled(seen.lines().next().unwrap_or_default())
+    }
+
+    /// Names the thing and what is wrong with it, for a message that is too long for that or holds a path or a log.
+    ///
+    /// A text that cannot stand as a title changes nothing. So a title with values may follow one without.
+    #[must_use]
+    pub(crate) fn titled(self, title: &str) -> Self {
+        if is_title(title) { Self { title: Some(title.into()), ..self } } else { self }
+    }
+
+    pub(crate) fn title(&self) -> Option<&str> {
+        self.title.as_deref()
+    }
+
+    /// The same failure of a start, whose title names the variant.
+    pub(super) fn in_variant(self, variant: &str) -> Self {
+        let Some(title) = self.title().map(|title| format!("the variant {variant} fails: {title}")) else { return self };
+        self.titled(&title)
     }
 
     /// The same, where the manifests' field is known that makes it so; the text ends with the place.
     pub fn violated_at(place: Place, seen: impl fmt::Display) -> Self {
-        Self::violated(format!("{seen}, at {place}")).standing_at([place])
+        Self::violated(seen.to_string()).with_location(&place).standing_at([place])
+    }
+
+    fn with_location(mut self, place: &Place) -> Self {
+        if let Why::Violated(text) = &mut self.why {
+            text.push_str(&format!(", at {place}"));
+        }
+        self
     }
 
     /// One failure for all offenders of a step, each on a line of its own. A violation counts more than any other failure.
@@ -87,7 +115,8 @@ impl Failure {
             }
         }
         let fix = Fix::joined(violations.iter().filter_map(Self::fix)).map(Box::new);
-        Err(Self { why: Why::Violated(format!("{}{end}", lines.join("\n"))), fix, ..all })
+        let title = violations.iter().find_map(|violation| violation.title.clone());
+        Err(Self { why: Why::Violated(format!("{}{end}", lines.join("\n"))), fix, title, ..all })
     }
 
     /// The same failure, which speaks of fields at these places; a place without a file is none.
@@ -104,15 +133,12 @@ impl Failure {
     /// The same failure with the place of the field that makes it so, in its text as well; as it was where none is known, or where its cause
     /// is known and has a place of its own.
     #[must_use]
-    pub fn pointing_to(mut self, place: Option<Place>) -> Self {
+    pub fn pointing_to(self, place: Option<Place>) -> Self {
         if self.cause.is_some() || !self.findings.is_empty() {
             return self;
         }
         let Some(place) = place.filter(|place| !place.file.as_os_str().is_empty()) else { return self };
-        if let Why::Violated(text) = &mut self.why {
-            text.push_str(&format!(", at {place}"));
-        }
-        self.standing_at([place])
+        self.with_location(&place).standing_at([place])
     }
 
     /// The same violation, which was still seen after this time.
@@ -142,6 +168,7 @@ impl Failure {
     fn of(why: Why) -> Self {
         Self {
             why,
+            title: None,
             places: Vec::new(),
             cause: None,
             fix: None,
@@ -265,7 +292,8 @@ impl Failure {
     /// The same failure with its cause as data, by which a report knows those that fail for the same reason.
     #[must_use]
     pub fn caused_by(self, cause: Cause) -> Self {
-        Self { cause: Some(Box::new(cause)), ..self }
+        let titled = self.titled(&cause.text);
+        Self { cause: Some(Box::new(cause)), ..titled }
     }
 
     /// Its cause, where that is known as data.
@@ -322,7 +350,7 @@ impl Failure {
     fn in_doubt(self, doubt: Option<String>, instead: fn(String) -> Why) -> Self {
         match (&self.why, doubt) {
             (Why::Violated(seen), Some(doubt)) => {
-                Self { why: instead(format!("{doubt}; {seen}")), cause: None, findings: Box::default(), ..self }
+                Self { why: instead(format!("{doubt}; {seen}")), title: None, cause: None, findings: Box::default(), ..self }.titled(&doubt)
             }
             _ => self,
         }
@@ -369,7 +397,10 @@ impl From<TargetError> for Failure {
         match error {
             TargetError::Unsupported(unsupported) => unsupported.into(),
             // What an API server refuses, a team cannot deploy.
-            refused @ TargetError::Refused { .. } => Self::violated(chain(refused)),
+            refused @ TargetError::Refused { .. } => {
+                let text = chain(refused);
+                Self::violated(&text).titled("the API server refuses an object of the manifests").titled(&text)
+            }
             other => Self::broken(chain(other)),
         }
     }
@@ -385,7 +416,8 @@ impl From<Unsupported> for Failure {
 impl From<TimedOut> for Failure {
     fn from(timed_out: TimedOut) -> Self {
         let failure = if timed_out.blind { Self::broken(timed_out.to_string()) } else { Self::violated(timed_out.to_string()) };
-        failure.due_to(Some(Circumstance::Timeout))
+        let title = format!("timed out waiting for {}", timed_out.what);
+        failure.titled(&title).titled(&format!("{title}: {}", timed_out.last)).due_to(Some(Circumstance::Timeout))
     }
 }
 
@@ -395,7 +427,7 @@ impl From<&ManifestError> for Failure {
         let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
         // A mistake in the manifests is a violation. A path that cannot be read is not.
         let failure = if error.is_a_finding() { Self::violated(text) } else { Self::broken(text) };
-        failure.standing_at([error.place()]).due_to(Some(Circumstance::BuildError))
+        failure.titled("the manifests cannot be built").standing_at([error.place()]).due_to(Some(Circumstance::BuildError))
     }
 }
 
@@ -434,6 +466,15 @@ mod tests {
         assert_eq!(Failure::all([at(1, "a"), at(1, "b")]).expect_err("violated").to_string(), "a\nb, at a.yaml:1");
         assert!(!Failure::all([Failure::skipped("c")]).expect_err("skipped").is_violation());
         assert!(Failure::all([]).is_ok());
+    }
+
+    #[test]
+    fn a_title_has_values_if_they_fit_and_never_a_location() {
+        let seen = || Failure::violated_at(Place::of_file("a.yaml"), "the claim is too small").after(std::time::Duration::ZERO);
+        assert_eq!(seen().title(), Some("the claim is too small"));
+        assert_eq!(seen().titled("the claim has 1Gi").titled("the claim at /data has 1Gi").title(), Some("the claim has 1Gi"));
+        assert_eq!(seen().in_variant("five").title(), Some("the variant five fails: the claim is too small"));
+        assert_eq!(seen().unless(Some("see a.yaml".into())).title(), None);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod access;
 mod advice;
+mod alert_messages;
 mod aliases;
 mod application;
 mod backup;

@@ -12,21 +12,20 @@ use crate::{
     },
     scenario::{
         monitoring::{
-            Blame, Course, Dashboard, Expected, Inputs, Labels, Measure, Otherwise, Promtool, PromtoolError, Rule, Sample, Selector,
-            Trouble, Value, at_latest, monitored, scrapes_more_than, selects_more_than, target, why_early, why_silent, wrong_labels,
+            Blame, Course, Dashboard, Expected, Inputs, Labels, Measure, Otherwise, Promtool, Rule, Sample, Selector, Trouble, Value,
+            at_latest, monitored, scrapes_more_than, selects_more_than, target, why_early, why_silent, wrong_labels,
         },
         steps::{
             Failure, Premise, Step, World,
+            alert_messages::{listed, nearest, needs},
             stage::{Stage, obstacles::missing_image},
             words,
         },
     },
     survival::{run::peers, traffic::HttpRequest},
-    targets::Capability,
-    verdicts::finding::Fix,
 };
 use cucumber::{gherkin, given, then, when};
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// Series that neither an exporter of Redis nor its client shows, but Prometheus itself, kubelets and what watches a cluster.
 const OF_OTHERS: [&str; 7] = ["up", "ALERTS", "scrape_", "kube_", "kubelet_", "container_", "node_"];
@@ -38,21 +37,6 @@ const EVALUATION: Duration = Duration::from_secs(60);
 const LONGEST: Duration = Duration::from_secs(8 * 86_400);
 
 const NO_DASHBOARD: &str = "no ConfigMap holds a Grafana dashboard, and the repository has no grafana/redis-cache-dashboard.json";
-
-impl From<PromtoolError> for Failure {
-    fn from(error: PromtoolError) -> Self {
-        match error {
-            PromtoolError::Missing => Self::unsupported(Capability::Program("promtool".into()), error.to_string()),
-            other => Self::broken(format!("{:#}", anyhow::Error::from(other))),
-        }
-    }
-}
-
-impl From<Blame> for Failure {
-    fn from(blame: Blame) -> Self {
-        Self::violated(blame.text).pointing_to(blame.place).or_fixed_by(blame.change.map(|change| Fix::advice(change, true)))
-    }
-}
 
 impl Stage {
     /// The exporters in the pods of Redis, and then those in workloads of their own that are not for another Redis.
@@ -98,13 +82,19 @@ impl Stage {
         }
         let file = Dashboard::file_near(&self.case.subject.system.tree).ok_or_else(|| Failure::absent(NO_DASHBOARD))?;
         let bytes = std::fs::read(&file).map_err(|error| Failure::broken(format!("cannot read {}: {error}", file.display())))?;
-        let invalid = |why: String| Failure::violated_at(Place::of_file(&file), format!("Grafana cannot import the dashboard: {why}"));
+        let invalid = |why: String| {
+            Failure::violated_at(Place::of_file(&file), format!("Grafana cannot import the dashboard: {why}"))
+                .titled("Grafana cannot import the dashboard")
+        };
         let json = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
         Ok(vec![Dashboard::of(&json, Place::of_file(&file)).ok_or_else(|| invalid("it has no panels".into()))?])
     }
 
     fn rules(&self) -> Step<Vec<Rule>> {
-        let no_query = |(place, words)| Failure::violated_at(place, format!("no query that Prometheus understands: {words}"));
+        let no_query = |(place, words)| {
+            Failure::violated_at(place, format!("no query that Prometheus understands: {words}"))
+                .titled("an alert rule has a query that is not valid")
+        };
         let rules = Rule::all(self.set()?.as_ref()).map_err(no_query)?;
         if rules.is_empty() { Err(Failure::absent("no alert rules for Prometheus")) } else { Ok(rules) }
     }
@@ -123,7 +113,7 @@ impl Stage {
         let Some(seen) = evaluate(self.built_ins(), &rules, course, Expected::Silence(end)).await? else { return Ok(()) };
         let fires = |alert: &Rule| Failure::from(Blame::of_firing(alert, change(alert)));
         Failure::all(rules.iter().filter(|rule| rule.is_alert && has_fired(rule, &seen)).map(fires))?;
-        Err(Failure::violated(format!("an alert fires: {seen}")))
+        Err(Failure::violated(format!("an alert fires: {seen}")).titled("an alert fires when it should not"))
     }
 
     /// An alert must fire on these simulated metrics of `what`, at most `limit` after they change.
@@ -168,6 +158,7 @@ async fn run_promtool(rules: &[Rule], course: &Course, expected: Expected) -> St
         Ok(()) => Ok(None),
         Err(Otherwise::Seen(seen)) => Ok(Some(seen)),
         Err(Otherwise::Refused(words)) => Err(Failure::violated(format!("Prometheus would not load the rules: {words}"))
+            .titled("Prometheus would not load the alert rules")
             .pointing_to(rules.iter().find(|rule| words.contains(&rule.name)).map(|rule| rule.place.clone()))),
     }
 }
@@ -212,8 +203,10 @@ async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
             world.stage.evidence().file(&format!("{name}.metrics"), text.clone());
             let labels = target(set.as_ref(), exporter, name);
             // Prometheus adds `up` to each scrape.
-            let samples = Sample::all(&format!("up 1\n{text}"))
-                .map_err(|line| Failure::violated(format!("the exporter of {name} answers with a line that is no metric: {line}")))?;
+            let samples = Sample::all(&format!("up 1\n{text}")).map_err(|line| {
+                Failure::violated(format!("the exporter of {name} answers with a line that is no metric: {line}"))
+                    .titled(&format!("the exporter of {name} serves invalid metrics"))
+            })?;
             if exporter.id.workload != redis && samples.iter().all(|sample| sample.name() != "redis_up") {
                 return Err(Failure::skipped(format!("the exporter of {name} has no Redis of its own: each scrape must name its target")));
             }
@@ -234,7 +227,9 @@ async fn each_redis_is_up(world: &mut World) -> Step {
             let why = of("redis_exporter_last_scrape_error").map_or("", |error| error.label("err"));
             let seen = format!("the exporter of {} shows redis_up {}: {why}", up.label("pod"), up.value);
             let exporter = exporters.iter().find(|exporter| exporter.id.name == up.label("container")).or(exporters.first());
-            let failure = Failure::violated(seen).pointing_to(exporter.map(|exporter| exporter.id.place.clone()));
+            let failure = Failure::violated(seen)
+                .titled("an exporter cannot reach its Redis")
+                .pointing_to(exporter.map(|exporter| exporter.id.place.clone()));
             let change = "Give the exporter the address, TLS options and login of Redis. `REDIS_PASSWORD` holds the password itself.";
             failures.push(if world.fault.began().is_none() { failure.fixed_by(change) } else { failure });
         }
@@ -253,7 +248,9 @@ async fn a_monitor_leads_to_each(world: &mut World) -> Step {
     let set = world.stage.set()?;
     let exporters = world.stage.exporters()?;
     let missed = exporters.iter().filter_map(|exporter| monitored(set.as_ref(), exporter).err());
-    Failure::all(missed.map(|(place, words)| Failure::violated_at(place, words)))?;
+    Failure::all(
+        missed.map(|(place, words)| Failure::violated_at(place, &words).titled("no ServiceMonitor scrapes the exporter").titled(&words)),
+    )?;
     world.asks_one_workload()
 }
 
@@ -279,7 +276,9 @@ declare!(the_series_of_the_dashboard_exist: ReadsMonitoring);
 async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
     let (mut asked, dashboards) = (Vec::new(), world.stage.dashboards()?);
     for dashboard in dashboards {
-        let selectors = dashboard.selectors().map_err(|words| Failure::violated_at(dashboard.place.clone(), words))?;
+        let selectors = dashboard
+            .selectors()
+            .map_err(|words| Failure::violated_at(dashboard.place.clone(), words).titled("the dashboard has a query that is not valid"))?;
         for (title, selector) in selectors {
             let line = world.stage.place_in_config_maps(&format!("{title:?}")).filter(|line| line.file == dashboard.place.file);
             asked.push((format!("panel {title:?}"), line.unwrap_or_else(|| dashboard.place.clone()), selector));
@@ -308,6 +307,7 @@ async fn all_are_shown(world: &mut World, asked: &[(String, Place, Selector)]) -
     let mut failures = Vec::new();
     for (who, place, selector) in here.iter().filter(|(.., selector)| !shown.iter().any(|sample| selector.finds(sample))) {
         let unknown = Failure::violated_at(place.clone(), format!("no exporter shows {selector}, for which {who} asks"))
+            .titled(&format!("no exporter shows the metric {}", selector.name()))
             .fixed_by(format!("In {who}, replace `{}` by a metric that the exporter shows.", selector.name()));
         let wrong = wrong_labels(who, place, selector, shown.iter());
         failures.push(Failure::all(wrong.into_iter().map(Failure::from)).err().unwrap_or(unknown));
@@ -396,14 +396,18 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
     let all = world.stage.dashboards()?;
     let Some(dashboard) = all.iter().find(|dashboard| dashboard.uid == uid) else {
         let known: Vec<&str> = all.iter().map(|dashboard| dashboard.uid.as_str()).collect();
-        return Err(Failure::violated(format!("no dashboard has the uid {uid}; there are {}", known.join(", "))));
+        return Err(Failure::violated(format!("no dashboard has the uid {uid}; there are {}", known.join(", ")))
+            .titled(&format!("no dashboard has the uid {uid}")));
     };
     let queries = dashboard.panels.iter().flat_map(|panel| panel.queries.iter().map(|query| (panel.title.as_str(), query.as_str())));
     let queries: Vec<_> = queries.collect();
     if queries.is_empty() {
         return Err(Failure::violated_at(dashboard.place.clone(), "no panel asks for anything"));
     }
-    Promtool::find()?.check(queries).await?.map_err(|words| Failure::violated_at(dashboard.place.clone(), words))
+    Promtool::find()?
+        .check(queries)
+        .await?
+        .map_err(|words| Failure::violated_at(dashboard.place.clone(), words).titled("the dashboard has a query that is not valid"))
 }
 
 declare!(no_alert_fires: ReadsMonitoring);
@@ -477,6 +481,7 @@ fn stated_metrics_and_rules(world: &World, name: Option<&str>) -> Step<(Course, 
     if let Some(name) = name.filter(|name| !rules.iter().any(|rule| rule.is_alert && rule.name == *name)) {
         let known = nearest(name, rules.iter().filter(|rule| rule.is_alert).map(|rule| rule.name.as_str()).collect());
         return Err(Failure::violated_at(rules[0].place.clone(), format!("there is no alert {name}; there are: {known}"))
+            .titled(&format!("there is no alert {name}"))
             .fixed_by(format!("Add the alert {name}, or correct its name.")));
     }
     rules.retain(|rule| rule.is_alert || course.series().all(|series| series.name() != rule.name));
@@ -520,22 +525,6 @@ async fn firing<'r>(rules: &[Rule], alerts: &[Inputs<'r>], course: &Course, time
     if alerts.is_empty() { Err(Failure::broken(format!("promtool cannot evaluate the rules: {seen}"))) } else { Ok(alerts) }
 }
 
-fn needs(selector: &Selector) -> String {
-    format!("reads `{selector}`, for which no step states a value; state the metric with these labels")
-}
-
-/// The names that are most like the wanted one, and how many others there are.
-fn nearest(wanted: &str, names: BTreeSet<&str>) -> String {
-    const MOST: usize = 8;
-    let mut names = Vec::from_iter(names);
-    names.sort_by(|one, other| strsim::sorensen_dice(other, wanted).total_cmp(&strsim::sorensen_dice(one, wanted)));
-    if names.len() <= MOST { names.join(", ") } else { format!("{} and {} more", names[..MOST].join(", "), names.len() - MOST) }
-}
-
-fn listed<'n>(names: impl Iterator<Item = &'n str>) -> String {
-    Vec::from_iter(names.collect::<BTreeSet<_>>().into_iter().take(20)).join(", ")
-}
-
 declare!(the_metric_is: StatesMetric);
 /// States a metric for the steps about alerts, such as `jobs{queue='mail'}`. A `When` step changes it ten minutes after the `Given` steps.
 #[given(expr = "the metric {string} is {float}")]
@@ -577,7 +566,9 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
     }
     let (read, stated) = (alerts.iter().flat_map(Inputs::selectors).map(Selector::name), course.series().map(Sample::name));
     let seen = format!("{name} does not fire: it reads {}, and the steps state {}", listed(read), listed(stated));
-    Err(Failure::violated(seen).pointing_to(alerts.first().map(|inputs| inputs.alert.place.clone())))
+    Err(Failure::violated(seen)
+        .titled(&format!("the alert {name} does not fire"))
+        .pointing_to(alerts.first().map(|inputs| inputs.alert.place.clone())))
 }
 
 declare!(the_alert_does_not_fire: ReadsMonitoring);

@@ -3,7 +3,7 @@
 use crate::{
     plan::spec::declare,
     scenario::steps::{Circumstance, Failure, Step, World},
-    verdicts::{Outcome, finding::Finding},
+    verdicts::{Outcome, finding::Finding, title::not_met},
 };
 use cucumber::{gherkin::StepType, given, then};
 
@@ -28,7 +28,11 @@ impl World {
     pub(crate) fn warn(&mut self, failure: Failure) -> Step {
         match failure.clone().at(String::new()) {
             Outcome::Failed { message, .. } => {
-                self.recommendations.warnings.push(self.advice(&failure).into_warning(&self.stage.case, &message));
+                let case = &self.stage.case;
+                let fallback = || not_met(&case.scenario.written(self.step), &case.scenario.name, &case.guarantee);
+                let title = failure.title().map_or_else(fallback, str::to_owned);
+                let warning = self.advice(&failure).into_warning(case, title, &message);
+                self.recommendations.warnings.push(warning);
             }
             Outcome::Skipped { reason } => self.stage.note(format!("a recommendation was not tested: {reason}")),
             _ => return Err(failure),

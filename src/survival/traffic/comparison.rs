@@ -97,6 +97,15 @@ impl Comparison {
         self.acknowledged > 0 && self.lost == 0 && self.changed == 0 && self.phantom == 0
     }
 
+    /// What is wrong, without an example.
+    pub(crate) fn summary(&self) -> String {
+        match (self.lost, self.changed) {
+            (0, 0) => format!("{} values were written by no client", self.phantom),
+            (0, changed) => format!("{changed} of {} acknowledged writes are changed", self.acknowledged),
+            (lost, _) => format!("{lost} of {} acknowledged writes are lost", self.acknowledged),
+        }
+    }
+
     /// Nothing of what was acknowledged is there, not even changed.
     #[must_use]
     pub fn is_lost(&self) -> bool {

@@ -143,13 +143,17 @@ impl Dispatcher {
     }
 }
 
+fn refused_job(reason: String) -> Failure {
+    Failure::violated(reason).titled("the dispatcher does not take a job")
+}
+
 /// Submits a job that takes 10 minutes and waits until the dispatcher reports it as running.
 #[given("a job is in flight")]
 #[when("a job is in flight")]
 async fn a_job_is_in_flight(world: &mut World) -> Step {
     let dispatcher = dispatcher(world).await?;
     // Longer than any of these scenarios: it cannot end by itself. Each half second it adds an entry to its stream.
-    let job = dispatcher.offer((1200, 600_000), Limits::PATIENT).await?.map_err(Failure::violated)?;
+    let job = dispatcher.offer((1200, 600_000), Limits::PATIENT).await?.map_err(refused_job)?;
     dispatcher.wait_for(world.state.get_mut::<Option<Job>>().insert(job), "running").await
 }
 
@@ -158,7 +162,7 @@ async fn a_job_is_in_flight(world: &mut World) -> Step {
 async fn a_job_has_completed(world: &mut World) -> Step {
     let (dispatcher, endpoint) = (dispatcher(world).await?, world.endpoint(0).await?);
     // Long enough to be seen on a busy machine: a stream that never was is gone from the beginning.
-    let job = dispatcher.offer((10, 5_000), Limits::PATIENT).await?.map_err(Failure::violated)?;
+    let job = dispatcher.offer((10, 5_000), Limits::PATIENT).await?.map_err(refused_job)?;
     let has_stream = || async {
         let answer = dispatcher.client.command(&endpoint, &["EXISTS", &job.stream]).await?;
         match dispatcher.state(&job).await?.as_str() {
@@ -268,7 +272,8 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
     let later = world.command(&endpoint, &["PTTL", &job.stream]).await?.as_i64().unwrap_or(-2);
     // Renewed at the last entry it would have lost the time since that one alone, which is less than half.
     if later < 0 || first - later < passed / 2 {
-        return Err(Failure::violated(format!("{first} ms were left, and {passed} ms and three entries later {later} ms")));
+        return Err(Failure::violated(format!("{first} ms were left, and {passed} ms and three entries later {later} ms"))
+            .titled("new entries renew the time to live of the stream"));
     }
     world.stage.note(format!("the stream of {length} entries lives {} s more at most", first / 1000));
     Ok(())

@@ -20,6 +20,7 @@ mod layers;
 mod mistakes;
 mod own_features;
 mod own_systems;
+mod problems;
 mod procedures;
 mod races;
 mod secrets;

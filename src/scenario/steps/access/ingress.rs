@@ -39,6 +39,17 @@ struct Mismatch {
 impl<'a> Attempt<'a> {
     /// The failure for a connection that was kept out, with the unmet terms of the entries that come nearest to it.
     pub(super) fn kept_out(&self, seen: &str) -> Failure {
+        let title = format!("a NetworkPolicy keeps a pod of {} from port {} of Redis", self.namespace, self.port);
+        self.unmet_terms(seen).titled(&title).titled(seen)
+    }
+
+    /// The failure for a connection that came through, with the entries that admit it.
+    pub(super) fn let_in(&self, seen: &str) -> Failure {
+        let title = format!("no NetworkPolicy keeps a pod of {} from port {} of Redis", self.namespace, self.port);
+        self.admitting_entries(seen).titled(&title).titled(seen)
+    }
+
+    fn unmet_terms(&self, seen: &str) -> Failure {
         let mut entries = self.entries();
         if entries.iter().any(|entry| self.unmet(entry).is_empty()) {
             return Failure::violated(format!("{seen}, although an ingress rule admits it"))
@@ -51,7 +62,7 @@ impl<'a> Attempt<'a> {
         candidates.retain(|unmet| Some(unmet.len()) == fewest);
         let change = match &candidates[..] {
             [] => return Failure::violated(format!("{seen}: no ingress rule is for it")).fixed_by(self.new_rule()),
-            [only] => only.iter().map(|unmet| unmet.change.as_str()).collect::<Vec<_>>().join(" "),
+            [only] => each_change_once(only),
             _ => self.new_rule(),
         };
         let terms: String = candidates.iter().flatten().map(|unmet| format!("\n{}, at {}", unmet.text, unmet.place)).collect();
@@ -59,8 +70,7 @@ impl<'a> Attempt<'a> {
         Failure::violated(format!("{seen}{terms}")).standing_at(places).fixed_by(change)
     }
 
-    /// The failure for a connection that came through, with the entries that admit it.
-    pub(super) fn let_in(&self, seen: &str) -> Failure {
+    fn admitting_entries(&self, seen: &str) -> Failure {
         if self.policies().is_empty() {
             return Failure::violated(format!("{seen}: no NetworkPolicy limits the ingress of the Redis pods"))
                 .fixed_by("Select the Redis pods in a NetworkPolicy with `Ingress`, and admit only their clients and each other.");
@@ -175,6 +185,17 @@ impl Entry<'_> {
     fn mismatch(&self, pointer: &str, text: &str, change: String) -> Mismatch {
         Mismatch { text: format!("NetworkPolicy {} {text}", self.policy.name()), change, place: self.policy.place_of(pointer) }
     }
+}
+
+/// Several labels may need the same change.
+fn each_change_once(unmet: &[Mismatch]) -> String {
+    let mut changes = Vec::new();
+    for Mismatch { change, .. } in unmet {
+        if !changes.contains(&change.as_str()) {
+            changes.push(change.as_str());
+        }
+    }
+    changes.join(" ")
 }
 
 fn has_terms(selector: &Value) -> bool {

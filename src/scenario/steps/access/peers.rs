@@ -170,7 +170,7 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
         // The document does not say where Prometheus runs.
         (Err(failure), Some(rule)) if failure.is_violation() && deployed.is_none() => {
             let text = format!("{prometheus} does not reach port {port}; check that this rule admits your Prometheus");
-            world.warn(Failure::violated_at(rule.clone(), text))
+            world.warn(Failure::violated_at(rule.clone(), text).titled(&format!("Prometheus may not reach port {port} of the exporter")))
         }
         (scraped, _) => scraped,
     };

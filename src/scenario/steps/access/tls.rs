@@ -135,8 +135,12 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
             } else {
                 "Use a valid certificate for the names of all pods."
             };
-            failures
-                .push(Failure::violated(format!("{name} does not answer over TLS: {reply}")).pointing_to(place.clone()).fixed_by(change));
+            failures.push(
+                Failure::violated(format!("{name} does not answer over TLS: {reply}"))
+                    .titled(&format!("{name} does not answer over TLS"))
+                    .pointing_to(place.clone())
+                    .fixed_by(change),
+            );
             continue;
         }
         let ports = listening(&world.stage.ask(&member.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?);
@@ -156,6 +160,7 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
                 let change = format!("Close port {port}. For Redis and Sentinel, `port 0` does that.");
                 failures.push(
                     Failure::violated(format!("{name} answers without TLS on port {port}: {reply}"))
+                        .titled(&format!("{name} answers without TLS on port {port}"))
                         .pointing_to(place.clone())
                         .fixed_by(change),
                 );

@@ -242,7 +242,11 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
             return Err(Failure::broken(format!("{} reaches no pod at all: {why}", member.name)));
         }
         if let Ok(reply) = reaches_from(target.as_ref(), &member.container, &greeter).await? {
-            failures.push(Failure::violated(format!("{} reaches {peer} ({reply})", member.name)).pointing_to(place.clone()));
+            failures.push(
+                Failure::violated(format!("{} reaches {peer} ({reply})", member.name))
+                    .titled(&format!("{} reaches {peer}, expected no connection", member.name))
+                    .pointing_to(place.clone()),
+            );
         }
     }
     Failure::all(failures)

@@ -71,6 +71,7 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
             Err(TargetError::Kept { reason, .. }) => world.stage.note(reason),
             Ok(()) => {
                 return Err(Failure::violated(format!("{} was evicted while {first} was away", key_of(pod)))
+                    .titled(&format!("no disruption budget kept {} from being evicted while {first} was away", key_of(pod).name))
                     .pointing_to(world.stage.place_of_budget()));
             }
             Err(error) => return Err(error.into()),
@@ -105,7 +106,8 @@ async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
     if kept > pods / 2 {
         return Ok(());
     }
-    let failure = Failure::violated(format!("{budget} keeps {kept} of {pods} pods, so a drain may evict the majority"));
+    let failure = Failure::violated(format!("{budget} keeps {kept} of {pods} pods, so a drain may evict the majority"))
+        .titled(&format!("the disruption budget keeps {kept} of {pods} pods, expected a majority"));
     Err(failure.pointing_to(world.stage.place_around(|_| vec![budget.clone()], "/spec/minAvailable")))
 }
 

@@ -106,10 +106,11 @@ async fn await_new_master(world: &mut World, began: Instant, limit: Duration, do
     let left = limit.saturating_sub(began.elapsed());
     // Earlier steps may have used up the time, and a poll must still show when the failover was over.
     let wait = Until::within(left.max(2 * ELECTION)).every(POLL);
-    match wait.met(format!("{who} {}", old.pod), poll).await {
+    match wait.met::<_, Failure, _>(format!("{who} {}", old.pod), poll).await {
         Ok(text) if down_after.is_none() && began.elapsed().saturating_sub(run.promoted_ago()) > limit => {
             let took = began.elapsed().saturating_sub(run.promoted_ago());
-            Err(unless_stalled(&run, Failure::late(format!("{text}, but only after {:.1} s", took.as_secs_f64()))))
+            let title = format!("the failover took {:.1} s, expected at most {:.1} s", took.as_secs_f64(), limit.as_secs_f64());
+            Err(unless_stalled(&run, Failure::late(format!("{text}, but only after {:.1} s", took.as_secs_f64())).titled(&title)))
         }
         Ok(text) => {
             record_failover(world, &run, began);
@@ -117,7 +118,10 @@ async fn await_new_master(world: &mut World, began: Instant, limit: Duration, do
             world.stage.note(format!("after {:.1} s: {text}", began.elapsed().as_secs_f64()));
             Ok(())
         }
-        Err(late) => Err(diagnose::not_promoted(world, &run, late).await.pointing_to(world.stage.place_of_monitor())),
+        Err(late) => {
+            let late = late.titled(&format!("no replica took over from the master {} in time", old.pod));
+            Err(diagnose::not_promoted(world, &run, late).await.pointing_to(world.stage.place_of_monitor()))
+        }
     }
 }
 
@@ -300,15 +304,15 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
         processes.flat_map(|(member, _)| &member.run_id).filter(|id| Some(*id) != master.run_id.as_ref()).collect();
     let of_others: usize = comparison.missed_of.iter().filter(|(run_id, _)| !old.contains(run_id)).map(|(_, missed)| missed).sum();
     if of_others > 0 || comparison.phantom > 0 {
-        return Err(
-            diagnose::lost(world, &run, format!("{of_others} writes are lost that the new master had acknowledged: {comparison}")).await
-        );
+        return Err(diagnose::lost(world, &run, format!("{of_others} writes are lost that the new master had acknowledged: {comparison}"))
+            .await
+            .titled(&format!("{of_others} writes are lost that the new master had acknowledged")));
     }
     let (earlier, _) = run.observation.borrow().loss();
     if earlier > 0 {
-        return Err(
-            diagnose::lost(world, &run, format!("{earlier} writes are lost that the replicas had before the fault: {comparison}")).await
-        );
+        return Err(diagnose::lost(world, &run, format!("{earlier} writes are lost that the replicas had before the fault: {comparison}"))
+            .await
+            .titled(&format!("{earlier} writes are lost that the replicas had before the fault")));
     }
     // A lost master takes with it what no replica had yet, and nothing from before.
     let alone = alone_at_most(&run);
@@ -322,7 +326,9 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
         0 => Ok(()),
         early => {
             let seen = format!("{early} writes are lost that a master had acknowledged {} s before its end: {comparison}", alone.as_secs());
-            Err(diagnose::lost(world, &run, seen).await)
+            Err(diagnose::lost(world, &run, seen)
+                .await
+                .titled(&format!("{early} writes are lost that a master had acknowledged long before its end")))
         }
     }
 }
@@ -343,7 +349,7 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
     let has_restarted = has_ended(&old_master(&run)?, &run.view());
     if has_restarted && seen.again_master(&old).is_some() {
         let failure = Failure::violated(format!("{old} came back as a master before it followed the new one"))
-            .fixed_by("At each start, wait until the Sentinels name the master, and follow it. Do so in the first pod too.");
+            .fixed_by(crate::rules::START_SCRIPT_ADVICE);
         return Err(failure.pointing_to(world.stage.place_of_field("/command")));
     }
     world.stage.note(format!("{old} follows again"));
@@ -366,7 +372,11 @@ async fn rejoins_its_shard(world: &mut World) -> Step {
     let wait = Until::within(world.stage.start_limit()?).every(Duration::from_millis(250));
     wait.met::<_, Failure, _>(format!("{} to follow the new master", old.pod), poll).await?;
     world.stage.note(format!("{} follows again", old.pod));
-    if comparison.is_whole() { Ok(()) } else { Err(diagnose::lost(world, &run, comparison.to_string()).await) }
+    if comparison.is_whole() {
+        Ok(())
+    } else {
+        Err(diagnose::lost(world, &run, comparison.to_string()).await.titled(&comparison.summary()))
+    }
 }
 
 declare!(each_pod_is_deleted: InjectsFault);

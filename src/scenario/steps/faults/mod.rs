@@ -117,9 +117,10 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
     // A team's promise of recovery depends on its restart policy. The built-in documents are about Kubernetes, and ask for none.
     let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && !world.stage.case.is_built_in();
     match world.stage.redis_object()?.missing_restart_policy().filter(|_| needs_restart) {
-        Some(place) => {
-            world.warn(Failure::violated_at(place, "the test starts Redis again, and Docker may not; set `restart: unless-stopped`"))
-        }
+        Some(place) => world.warn(
+            Failure::violated_at(place, "the test starts Redis again, and Docker may not; set `restart: unless-stopped`")
+                .titled("without a restart policy, Docker may not start Redis again"),
+        ),
         None => Ok(()),
     }
 }

@@ -62,7 +62,9 @@ async fn the_replacement_is_pending(world: &mut World) -> Step {
                 }
                 State::Redis(_) if member.uid != old.uid && member.ready => {
                     let seen = format!("{} is ready on {}: its volume is not bound to the node that it had", member.pod, member.node);
-                    return Err(Failure::violated_at(redis.role.data.place.clone(), seen));
+                    return Err(
+                        Failure::violated_at(redis.role.data.place.clone(), seen).titled("the volume of Redis is not bound to its node")
+                    );
                 }
                 _ => {}
             }
@@ -87,7 +89,8 @@ async fn the_nodes_are_drained(world: &mut World) -> Step {
         for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
             match run.drain(member, limit).await {
                 Err(survival::Error::Fault(error)) if matches!(*error, FaultError::Kept(_)) => {
-                    return Err(Failure::violated(format!("the drain of {} does not end: {error}", member.node)));
+                    return Err(Failure::violated(format!("the drain of {} does not end: {error}", member.node))
+                        .titled(&format!("the drain of {} does not end", member.node)));
                 }
                 drained => drained?,
             }

@@ -81,7 +81,9 @@ async fn it_stops_acknowledging(world: &mut World) -> Step {
     };
     let wait = Until::within(alone_at_most(&run).saturating_sub(began.elapsed())).every(Duration::from_millis(100));
     let refusal = wait.met::<_, Failure, _>(format!("{} to refuse writes", old.pod), poll).await;
-    let refusal = refusal.map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["min-replicas-to-write"])))?;
+    let refusal = refusal.map_err(|failure| {
+        failure.titled("the isolated master keeps accepting writes").pointing_to(world.stage.place_of_setting(&["min-replicas-to-write"]))
+    })?;
     world.data.refusing_since = Some(Instant::now());
     world.stage.note(format!("{} refused writes {:.1} s after it was cut off ({refusal})", old.pod, began.elapsed().as_secs_f64()));
     Ok(())

@@ -164,7 +164,10 @@ async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
 #[then("the Redis pod waits for its claim")]
 async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
     let redis = world.stage.redis()?;
-    let missing = || Failure::violated_at(redis.role.data.place.clone(), format!("Redis mounts no claim at {}", redis.role.data.dir));
+    let missing = || {
+        Failure::violated_at(redis.role.data.place.clone(), format!("Redis mounts no claim at {}", redis.role.data.dir))
+            .titled("no claim holds the data directory of Redis")
+    };
     await_pending(world, &[redis.claim().ok_or_else(missing)?]).await
 }
 
@@ -177,7 +180,8 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> Step {
             pods_of(target, &redis.workload).await?.into_iter().partition(|pod| json::has(pod, "/spec/nodeName"));
         if placed.len() as u64 >= wanted {
             let nodes: Vec<&str> = placed.iter().map(|pod| json::text(pod, "/spec/nodeName")).collect();
-            return Err(Failure::violated(format!("every Redis pod got a node: {}", nodes.join(", "))));
+            return Err(Failure::violated(format!("every Redis pod got a node: {}", nodes.join(", ")))
+                .titled("every Redis pod got a node, expected one to stay Pending"));
         }
         let events = target.list("Event", Some(&redis.workload.namespace)).await?;
         let last: Vec<String> = pending.iter().map(|pod| last_event_of(&events, pod)).collect();
@@ -242,7 +246,12 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
                 class.filter(|class| live["spec"]["storageClassName"] != *class).map(|class| format!("`storageClassName: {class}`"));
             let fields: Vec<String> = wrong_size.into_iter().chain(wrong_class).collect();
             let change = format!("Give the claim {}. A running StatefulSet must be recreated.", fields.join(" and "));
-            failures.push(Failure::violated(format!("{} asks for {spec}", key.name)).pointing_to(place).unsafely_fixed_by(change));
+            failures.push(
+                Failure::violated(format!("{} asks for {spec}", key.name))
+                    .titled(&format!("the claim {} has another size or access mode than expected", key.name))
+                    .pointing_to(place)
+                    .unsafely_fixed_by(change),
+            );
             continue;
         }
         world.stage.note(format!("the storage class is {}", json::text(&live, "/spec/storageClassName")));

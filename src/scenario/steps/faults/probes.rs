@@ -84,7 +84,8 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
             return Ok(Look::NotYet(format!("{address} is still among the ready endpoints")));
         }
         if restarted {
-            return Err(Failure::violated(format!("{address} was still among the ready endpoints when its container was restarted")));
+            return Err(Failure::violated(format!("{address} was still among the ready endpoints when its container was restarted"))
+                .titled("a frozen Redis stayed in its Service until its container was restarted"));
         }
         Ok(Look::Ready(()))
     };

@@ -142,14 +142,17 @@ async fn the_variant_changes_only_the_class(world: &mut World, variant: String, 
     }
     let [difference] = &differences[..] else {
         let all: Vec<String> = differences.iter().map(ToString::to_string).collect();
-        return Err(Failure::violated(format!("{} fields differ: {}", all.len(), all.join("; "))));
+        return Err(Failure::violated(format!("{} fields differ: {}", all.len(), all.join("; ")))
+            .titled(&format!("the variant changes {} fields, expected only the storage class", all.len())));
     };
     let to = difference.after.as_ref().and_then(Value::as_str).unwrap_or_default();
     if difference.key.name == name && difference.pointer == "/spec/storageClassName" && to == class {
         return Ok(());
     }
     let place = changed.get(&difference.key).map(|object| object.place_of(&difference.pointer));
-    Err(Failure::violated(format!("it changes {difference}")).standing_at(place))
+    Err(Failure::violated(format!("it changes {difference}"))
+        .titled("the variant does not just set the expected storage class")
+        .standing_at(place))
 }
 
 declare!(the_claim_is_patched: Names(1, "claim"));
@@ -221,8 +224,8 @@ declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods, Names(1, "variant
 /// Applies this variant of the config file, or the overlay in the folder `overlays`, or derives it, and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string}")]
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step {
-    the_variant_is_applied(world, variant).await?;
-    world.redis_becomes_ready(None).await?;
+    the_variant_is_applied(world, variant.clone()).await?;
+    world.redis_becomes_ready(None).await.map_err(|failure| failure.in_variant(&variant))?;
     world.confirm_variant().await
 }
 

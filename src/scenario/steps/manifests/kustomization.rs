@@ -24,12 +24,14 @@ async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder
     let more: Vec<&str> = listed.into_iter().filter(|name| !expected.contains(name)).collect();
     let mut failures = Vec::new();
     if !missing.is_empty() {
-        let failure = Failure::violated_at(place.clone(), format!("the kustomization does not list {}", missing.join(", ")));
+        let failure = Failure::violated_at(place.clone(), format!("the kustomization does not list {}", missing.join(", ")))
+            .titled("the kustomization does not list an expected file");
         failures.push(failure.fixed_by(format!("Add {} to `resources`.", missing.join(", "))));
     }
     // The built-in document says what must be listed, and does not forbid more. A team's table is the whole list of its own file.
     if !more.is_empty() && !world.stage.case.is_built_in() {
-        let failure = Failure::violated_at(place, format!("the kustomization lists {} as well", more.join(", ")));
+        let failure = Failure::violated_at(place, format!("the kustomization lists {} as well", more.join(", ")))
+            .titled("the kustomization lists more files than expected");
         failures.push(failure.fixed_by(format!("Remove {} from `resources`.", more.join(", "))));
     }
     Failure::all(failures)
@@ -61,6 +63,8 @@ fn nine_by_role(world: &mut World, expected: usize) -> Step {
     if !missing.is_empty() {
         let place = Place::of_file(&world.stage.case.subject.system.manifests);
         return Err(Failure::violated_at(place, format!("the manifests lack {}", missing.join(", ")))
+            .titled(&format!("the manifests lack {} of the expected parts", missing.len()))
+            .titled(&format!("the manifests lack {}", missing.join(", ")))
             .fixed_by(format!("Add {}.", missing.join(", "))));
     }
     world.stage.note("the tree has another layout: the document's nine resources were found by what they are");

@@ -43,11 +43,13 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
     if let Some((path, volume)) = data.below.iter().find(|(_, volume)| takes(volume)) {
         let place = workload.place_of(&format!("{}/volumeMounts", redis.container_pointer()));
         return Err(Failure::violated_at(place, format!("{path}, below the data directory {}, is on {}", data.dir, describe(volume)))
+            .titled("another volume hides a part of the data directory")
             .unsafely_fixed_by(format!("Remove the mount at {path}.")));
     }
     let read_only = format!("{}/readOnly", data.mount);
     if workload.at(&read_only) == Some(&Value::Bool(true)) {
         return Err(Failure::violated_at(workload.place_of(&read_only), format!("the data directory {} is mounted read-only", data.dir))
+            .titled("the data directory is mounted read-only")
             .fixed_by("Remove `readOnly` from the mount."));
     }
     let set = world.stage.set()?;
@@ -56,10 +58,13 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
     match redis.claim() {
         Some(name) if is_meant(name) => Ok(()),
         None if matches!(&data.volume, Volume::Template { name } if claim_template(&workload, &claim) == Some(name)) => Ok(()),
-        Some(name) => Err(Failure::violated_at(data.place.clone(), format!("the data directory {} is on the claim {name}", data.dir))),
+        Some(name) => Err(Failure::violated_at(data.place.clone(), format!("the data directory {} is on the claim {name}", data.dir))
+            .titled(&format!("the data directory is on another claim, {name}"))),
         None => {
             let place = if data.mount.is_empty() { &data.place } else { &workload.place_of(&data.mount) };
-            Err(Failure::violated_at(place.clone(), format!("the data directory {} is on {}", data.dir, describe(&data.volume))))
+            Err(Failure::violated_at(place.clone(), format!("the data directory {} is on {}", data.dir, describe(&data.volume)))
+                .titled("the data directory is on no claim")
+                .titled(&format!("the data directory is on {}, expected a claim", describe(&data.volume))))
         }
     }
 }
@@ -85,11 +90,13 @@ async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String)
     let mut failures = Vec::new();
     if redis.workload.namespace != namespace {
         let failure =
-            Failure::violated_at(workload.place_of("/metadata/namespace"), format!("Redis is in namespace {}", redis.workload.namespace));
+            Failure::violated_at(workload.place_of("/metadata/namespace"), format!("Redis is in namespace {}", redis.workload.namespace))
+                .titled(&format!("Redis is in namespace {}, expected {namespace}", redis.workload.namespace));
         failures.push(failure.unsafely_fixed_by(format!("Set `namespace: {namespace}`.")));
     }
     if let Some(scaler) = scaler_of(world.stage.set()?.as_ref(), &redis.workload) {
-        let failure = Failure::violated_at(scaler.place.clone(), format!("{} changes the number of its replicas", scaler.key()));
+        let failure = Failure::violated_at(scaler.place.clone(), format!("{} changes the number of its replicas", scaler.key()))
+            .titled(&format!("{} scales Redis", scaler.key()));
         failures.push(failure.fixed_by(format!("Remove {}.", scaler.key())));
     }
     // An absent field is one replica, as the API server's default has it.
@@ -98,7 +105,8 @@ async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String)
         let failure = Failure::violated_at(workload.place.clone(), "a DaemonSet runs one Redis on each node");
         failures.push(failure.unsafely_fixed_by("Run Redis in a StatefulSet or a Deployment."));
     } else if found != replicas {
-        let failure = Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {found} replicas"));
+        let failure = Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {found} replicas"))
+            .titled(&format!("Redis has {found} replicas, expected {replicas}"));
         failures.push(failure.unsafely_fixed_by(format!("Set `replicas: {replicas}`.")));
     }
     Failure::all(failures)
@@ -128,7 +136,9 @@ async fn its_image_is(world: &mut World, image: String) -> Step {
     }
     let pointer = format!("{}/image", redis.container_pointer());
     let found = workload.str_at(&pointer).unwrap_or("missing");
-    let failure = Failure::violated_at(workload.place_of(&pointer), format!("its image is {found}"));
+    let failure = Failure::violated_at(workload.place_of(&pointer), format!("its image is {found}"))
+        .titled("Redis has another image than expected")
+        .titled(&format!("the image of Redis is {found}, expected {image}"));
     let correction = Correction::Field { object: workload.key(), pointer, value: Some(image.into()) };
     Err(failure.corrected_by((!redis.of_compose).then_some(correction)))
 }
@@ -148,7 +158,9 @@ async fn the_probe_runs(world: &mut World, probe: String, command: String, delay
     let mut failures = Vec::new();
     if !decides(&words, &command) {
         let runs = if words.is_empty() { "no command".into() } else { words.join(" ") };
-        let failure = Failure::violated_at(workload.place_of(&pointer), format!("the {probe} probe runs {runs} and not {command}"));
+        let failure = Failure::violated_at(workload.place_of(&pointer), format!("the {probe} probe runs {runs} and not {command}"))
+            .titled(&format!("the {probe} probe runs another command than expected"))
+            .titled(&format!("the {probe} probe does not run just `{command}`"));
         failures.push(failure.fixed_by(format!("Let the `{probe}Probe` run `{command}`.")));
     }
     for (field, expected, default) in [("initialDelaySeconds", delay, 0), ("periodSeconds", period, 10), ("timeoutSeconds", timeout, 1)] {
@@ -241,7 +253,10 @@ async fn no_object_persists(world: &mut World) -> Step {
     for object in set.objects.iter().filter(|object| !of_others.contains(&object.key())) {
         let key = object.key();
         if matches!(key.kind.as_str(), "PersistentVolume" | "PersistentVolumeClaim") {
-            failures.push(Failure::violated_at(object.place.clone(), format!("{key} is there")));
+            failures.push(
+                Failure::violated_at(object.place.clone(), format!("{key} is there"))
+                    .titled(&format!("the manifests have {key}, expected no persistent storage")),
+            );
         }
         for (pointer, template) in object.items_at("/spec/volumeClaimTemplates") {
             failures
@@ -262,7 +277,9 @@ async fn no_object_persists(world: &mut World) -> Step {
     let below = data.below.iter().map(|(_, volume)| volume);
     if let Some(volume) = std::iter::once(&data.volume).chain(below).find(|volume| volume.outlives_the_pod()) {
         let place = workload.place_of(&data.mount);
-        return Err(Failure::violated_at(place, format!("the data directory {} is on {}", data.dir, describe(volume))));
+        return Err(Failure::violated_at(place, format!("the data directory {} is on {}", data.dir, describe(volume)))
+            .titled("the data directory is on a volume that outlives its pod")
+            .titled(&format!("the data directory is on {}", describe(volume))));
     }
     Ok(())
 }

@@ -215,7 +215,9 @@ fn target(service: &Object, entry: &Value, workload: &Workload<'_>) -> Option<u1
 }
 
 fn violation(pod: &Pod<'_>, Exposure { object, pointer, how }: &Exposure<'_>) -> Failure {
-    let failure = Failure::violated_at(object.place_of(pointer), format!("{} {how}", object.key()));
+    let failure = Failure::violated_at(object.place_of(pointer), format!("{} {how}", object.key()))
+        .titled(&format!("{} exposes Redis", object.key()))
+        .titled(&format!("{} {how}", object.key()));
     // A proxy may serve more than Redis.
     if pod.servers.is_empty() {
         return failure.fixed_by("Offer the proxy's port for Redis only inside the cluster, through a Service of its own.");

@@ -27,7 +27,8 @@ async fn the_secret_s_key_is(world: &mut World, key: String, secret: String, exp
     let (value, pointer) = object.entries().remove(&key).ok_or_else(missing)?;
     if value != expected {
         // Not the value: the address of a Redis may hold its password.
-        return Err(Failure::violated_at(object.place_of(&pointer), format!("{key} is not {expected:?}")));
+        return Err(Failure::violated_at(object.place_of(&pointer), format!("{key} is not {expected:?}"))
+            .titled(&format!("{key} of the Secret {secret} has another value than expected")));
     }
     world.data.address = Some(value);
     Ok(())

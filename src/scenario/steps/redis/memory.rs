@@ -73,7 +73,8 @@ pub(crate) async fn figure(world: &mut World, endpoint: &Endpoint, name: &str) -
 async fn bound(world: &mut World) -> Step<u64> {
     let most: u64 = world.setting("maxmemory").await?.parse().map_err(|_| Failure::broken("maxmemory is no number"))?;
     if most == 0 {
-        let failure = Failure::violated("maxmemory is 0: nothing bounds the store, so that nothing is ever evicted");
+        let failure = Failure::violated("maxmemory is 0: nothing bounds the store, so that nothing is ever evicted")
+            .titled("maxmemory is 0, so Redis never evicts a key");
         return Err(failure.pointing_to(world.stage.place_of_setting(&["maxmemory"])));
     }
     Ok(most)
@@ -189,7 +190,8 @@ fn refused_none(pressure: &Pressure) -> Step {
         return Err(Failure::broken("no write was acknowledged at all"));
     }
     match tally.refused.iter().next() {
-        Some((reason, count)) => Err(Failure::violated(format!("{count} writes were refused: {reason}"))),
+        Some((reason, count)) => Err(Failure::violated(format!("{count} writes were refused: {reason}"))
+            .titled(&format!("Redis refused {count} writes when its memory was full"))),
         None if tally.unknown > 0 => Err(Failure::violated(format!("{} writes got no answer", tally.unknown))),
         None => Ok(()),
     }
@@ -368,7 +370,9 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
             Err(Failure::broken(format!("{}, Redis ended for another reason than memory: {}", death.when(), death.reason)))
         }
         Some(death) => {
-            let failure = Failure::violated(format!("{} Redis ended: {}", death.when(), death.reason));
+            let failure = Failure::violated(format!("{} Redis ended: {}", death.when(), death.reason))
+                .titled("Redis was ended while its memory filled")
+                .titled(&format!("Redis ended while its memory filled: {}", death.reason));
             Err(failure.pointing_to(world.stage.place_of_field("/resources/limits/memory")))
         }
         None => Ok(()),

@@ -104,6 +104,7 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
         let seen = format!("no Service leads to port {port} of {workload}: its selector or its target port leads elsewhere");
         let service = crate::manifest::ObjectKey { kind: "Service".into(), ..workload.clone() };
         return Err(Failure::violated(seen)
+            .titled(&format!("no Service leads to port {port} of {workload}"))
             .standing_at(world.stage.place_around(|_| vec![service.clone()], "/spec/ports/0/targetPort"))
             .fixed_by(format!("Give Redis a Service whose `selector` matches its pods and whose `targetPort` is {port}.")));
     };
@@ -133,7 +134,9 @@ async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
         Some(volume) => format!("Redis saves in {directory}, on the volume {}", json::text(volume, "/name")),
         None => format!("Redis saves in {directory}, where no volume is mounted"),
     };
-    let failure = Failure::violated(seen).pointing_to(world.stage.place_of_data());
+    let failure = Failure::violated(seen)
+        .titled(&format!("Redis does not save its data on the claim {claim}"))
+        .pointing_to(world.stage.place_of_data());
     if redis.role.data.volume.outlives_the_pod() {
         return Err(failure);
     }
@@ -152,7 +155,8 @@ async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String
     let listed = world.stage.ask(&container, &["sh", "-c", &format!("cat {files}/*.aof | wc -c")]).await?;
     let bytes: u64 = listed.trim().parse().map_err(|_| Failure::broken(format!("wc answers {listed:?}")))?;
     if bytes == 0 {
-        let failure = Failure::violated(format!("the files in {files} are empty although clients have written"));
+        let failure = Failure::violated(format!("the files in {files} are empty although clients have written"))
+            .titled("the append-only files are empty although clients have written");
         return Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly"])).needing_setting("appendonly", "yes"));
     }
     world.stage.note(format!("{files} holds {bytes} bytes"));
@@ -194,7 +198,10 @@ async fn a_snapshot_may_follow(world: &mut World, name: Option<&str>) -> Step {
 async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
     let listings = data_directories(world).await?;
     let Some(Listing { label, names, .. }) = listings.iter().find(|listing| !listing.names.contains(&name)) else { return Ok(()) };
-    Err(Failure::violated(format!("{label} holds {names:?} and no {name}")).pointing_to(world.stage.place_of_setting(&["appendonly"])))
+    Err(Failure::violated(format!("{label} holds {names:?} and no {name}"))
+        .titled("the data directory lacks an expected file")
+        .titled(&format!("the data directory has no {name}"))
+        .pointing_to(world.stage.place_of_setting(&["appendonly"])))
 }
 
 /// No file or folder with this name may exist where the running Redis stores its data.
@@ -208,7 +215,8 @@ async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> St
     }
 
     match listings.iter().find(|listing| listing.names.contains(&name)) {
-        Some(Listing { label, names, .. }) => Err(Failure::violated(format!("{label} holds {}", names.join(", ")))),
+        Some(Listing { label, names, .. }) => Err(Failure::violated(format!("{label} holds {}", names.join(", ")))
+            .titled(&format!("the data directory holds {}", names.join(", ")))),
         None => a_snapshot_may_follow(world, Some(&name)).await,
     }
 }
@@ -231,9 +239,9 @@ async fn the_data_directory_is_empty(world: &mut World) -> Step {
         if !names.is_empty() {
             // The names show which setting wrote them.
             let setting = if names.iter().any(|name| name.starts_with("appendonly")) { "appendonly" } else { "save" };
-            return Err(
-                Failure::violated(format!("{label} holds {}", names.join(", "))).pointing_to(world.stage.place_of_setting(&[setting]))
-            );
+            return Err(Failure::violated(format!("{label} holds {}", names.join(", ")))
+                .titled(&format!("the data directory holds {}", names.join(", ")))
+                .pointing_to(world.stage.place_of_setting(&[setting])));
         }
     }
     a_snapshot_may_follow(world, None).await
@@ -253,13 +261,15 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
     world.redis_becomes_ready(None).await?;
     let save = world.setting("save").await?;
     if !save.is_empty() {
-        return Err(Failure::violated(format!("save is {save:?}: at its end such a Redis saves what has changed")));
+        return Err(Failure::violated(format!("save is {save:?}: at its end such a Redis saves what has changed"))
+            .titled("`save` is on, so Redis saves a snapshot when it stops"));
     }
     // From version 7 on, this setting forces a snapshot at shutdown.
     let master = world.first_master().await?;
     let at_the_end = world.setting_of(&master, "shutdown-on-sigterm").await?.unwrap_or_default();
     if at_the_end.split_whitespace().any(|word| word == "save") {
-        let failure = Failure::violated(format!("shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save says"));
+        let failure = Failure::violated(format!("shutdown-on-sigterm is {at_the_end:?}: such a Redis saves at its end whatever save says"))
+            .titled("`shutdown-on-sigterm` makes Redis save a snapshot when it stops");
         return Err(failure.pointing_to(world.stage.place_of_setting(&["shutdown-on-sigterm"])));
     }
     if world.run().await?.update_fault(|fault| fault.outlived_grace) {
@@ -291,7 +301,7 @@ fn shutdown_line(log: &str) -> Step<&str> {
         return Err(Failure::broken(format!("the log of the ended Redis does not speak of its end: {last}")));
     };
     match log.lines().find(|line| Logged::FinalSave.is_in(line) || Logged::Saved.is_in(line)) {
-        Some(line) => Err(Failure::violated(format!("at its end Redis saved: {line}"))),
+        Some(line) => Err(Failure::violated(format!("at its end Redis saved: {line}")).titled("Redis saved a snapshot when it stopped")),
         None => Ok(asked),
     }
 }
@@ -307,6 +317,10 @@ async fn the_process_runs_as(world: &mut World, user: u64) -> Step {
                 "{name} runs with the user ids {} (real, effective, saved, file system)",
                 users.join(", ")
             ))
+            .titled(&format!(
+                "Redis runs as user {}, which is not the expected one",
+                users.first().map(ToString::to_string).unwrap_or_default()
+            ))
             .pointing_to(world.stage.place_of_field("/securityContext/runAsUser")));
         }
     }
@@ -321,6 +335,7 @@ async fn it_cannot_gain_privileges(world: &mut World) -> Step {
         let found = field(&status, "NoNewPrivs:");
         if found != "1" {
             return Err(Failure::violated(format!("NoNewPrivs is {found} in {name}"))
+                .titled(&format!("Redis can gain privileges in {name}"))
                 .pointing_to(world.stage.place_of_field("/securityContext/allowPrivilegeEscalation")));
         }
     }
@@ -362,7 +377,9 @@ async fn ping_is_answered(world: &mut World, host: String, port: u16) -> Step {
 #[then("PING from a client pod to that address is answered with PONG")]
 async fn ping_to_that_address_is_answered(world: &mut World) -> Step {
     let address = world.data.address.clone().ok_or_else(|| Failure::broken("no earlier step named an address"))?;
-    let endpoint: Endpoint = address.parse().map_err(|error| Failure::violated(format!("the address is none: {error}")))?;
+    let endpoint: Endpoint = address
+        .parse()
+        .map_err(|error| Failure::violated(format!("the address is none: {error}")).titled("the address of Redis is not valid"))?;
     ping(world, &endpoint).await
 }
 
@@ -371,7 +388,8 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
     let reply = client.command(endpoint, &["PING"]).await?;
     let place =
         world.stage.place_around(|redis| redis.role.server.services.iter().map(|port| port.key.clone()).collect(), "/metadata/name");
-    let failure = Failure::violated(format!("PING to {}:{} is answered with {reply}", endpoint.host, endpoint.port));
+    let failure = Failure::violated(format!("PING to {}:{} is answered with {reply}", endpoint.host, endpoint.port))
+        .titled(&format!("PING to {}:{} gets no PONG", endpoint.host, endpoint.port));
     if reply.is_pong() {
         return Ok(());
     }

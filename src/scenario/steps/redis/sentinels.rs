@@ -86,7 +86,7 @@ async fn all_agree(world: &mut World) -> Step<Rc<Run>> {
     let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(250));
     let counted = wait.met::<_, Failure, _>("each Sentinel to count the members that there are", poll).await;
     let Err(late) = counted else { return Ok(run) };
-    let failure = late.standing_at(world.stage.place_of_monitor());
+    let failure = late.titled("a Sentinel counts other replicas or Sentinels than there are").standing_at(world.stage.place_of_monitor());
     Err(diagnose::miscounted(world, &run, failure).await)
 }
 
@@ -99,13 +99,19 @@ pub(in crate::scenario::steps) async fn each_has(world: &mut World, run: &Run, l
         Ok(if caught_up >= run.expected_pods(false) { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
     };
     let wait = Until::within(world.stage.default_timeout()).every(Duration::from_millis(100));
-    wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await?;
+    if let Err(late) = wait.met::<_, Failure, _>(format!("the replicas to reach offset {written}"), poll).await {
+        return Err(diagnose::not_in_sync(world, run, late).await);
+    }
     let all = world.every_redis().await?;
     let mut failures = Vec::new();
     for redis in &all {
         let comparison = world.engine.compared.insert(run.deployment.client.compare(ledger, &redis.endpoint).await?);
         if !comparison.is_whole() {
-            failures.push(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)));
+            failures.push(Failure::violated(format!("{} does not have what clients wrote: {comparison}", redis.name)).titled(&format!(
+                "on {}, {}",
+                redis.name,
+                comparison.summary()
+            )));
         }
     }
     Failure::all(failures)?;
@@ -128,6 +134,7 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
     if asked != replicas + 1 {
         let place = world.stage.redis_object()?.place_of("/spec/replicas");
         return Err(Failure::violated_at(place, format!("{asked} Redis are asked for"))
+            .titled(&format!("the manifests ask for {asked} Redis pods, expected {}", replicas + 1))
             .fixed_by(format!("Run {} Redis pods: set `replicas`.", replicas + 1)));
     }
     let run = agreed_after(world, down_after).await?;
@@ -199,7 +206,9 @@ async fn their_quorum_is_a_majority(world: &mut World) -> Step {
         let most = if world.stage.case.is_built_in() { all / 2 + 1 } else { all };
         if quorum <= all / 2 || quorum > most {
             let seen = format!("the Sentinel of {name} wants {quorum} of {all} to agree, and the majority is {}", all / 2 + 1);
-            let failure = Failure::violated(seen).pointing_to(world.stage.place_of_monitor());
+            let failure = Failure::violated(seen)
+                .titled(&format!("the quorum is {quorum} of {all} Sentinels, and the majority is {}", all / 2 + 1))
+                .pointing_to(world.stage.place_of_monitor());
             failures.push(failure.needing_setting("quorum", &(all / 2 + 1).to_string()));
         }
     }
@@ -219,7 +228,9 @@ async fn an_odd_number_watches(world: &mut World) -> Step {
         return Ok(());
     }
     let place = world.stage.set()?.get(&sentinels[0].server.id.workload).map(|workload| workload.place_of("/spec/replicas"));
-    Err(Failure::violated(format!("{all} Sentinels bear the loss of no more than one fewer would")).pointing_to(place))
+    Err(Failure::violated(format!("{all} Sentinels bear the loss of no more than one fewer would"))
+        .titled(&format!("there are {all} Sentinels, expected an odd number"))
+        .pointing_to(place))
 }
 
 /// Reads the version of every running Redis and compares it with this one, such as `7.2`.
@@ -235,7 +246,9 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
     let stands_in = !is_chosen && (applied.stand_ins.contains(&image) || is_redis && !applied.pulled.contains(&image));
     let tag = id.image.tag.as_deref().filter(|_| is_redis).unwrap_or_default();
     if stands_in && is_before(tag, &wanted) {
-        return Err(Failure::violated(format!("the image is Redis {tag}")).pointing_to(world.stage.place_of_field("/image")));
+        return Err(Failure::violated(format!("the image is Redis {tag}"))
+            .titled(&format!("the image has Redis {tag}, which is too old"))
+            .pointing_to(world.stage.place_of_field("/image")));
     }
     let text = format!("{image} was not pulled, so its version is unknown");
     let record = stands_in.then(|| Assumption::hindering(Kind::OtherVersion, &image, text));
@@ -250,7 +263,12 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
         let version = version.ok_or_else(|| Failure::broken(format!("{} does not report its version", member.name)))?.to_owned();
         if numbers(&version) < numbers(&wanted) {
             let place = world.stage.place_of_field("/image");
-            failures.push(Failure::violated(format!("{} is Redis {version}", member.name)).pointing_to(place).held_against(record.clone()));
+            failures.push(
+                Failure::violated(format!("{} is Redis {version}", member.name))
+                    .titled(&format!("{} runs Redis {version}, which is too old", member.name))
+                    .pointing_to(place)
+                    .held_against(record.clone()),
+            );
         }
         world.stage.note(format!("Redis {version}"));
     }

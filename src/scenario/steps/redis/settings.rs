@@ -172,7 +172,7 @@ declare!(redis_runs_from_the_variant_with_these_settings: StartsRedis, MayAddPod
 #[given(expr = "Redis runs from the variant {string} with these settings")]
 async fn redis_runs_from_the_variant_with_these_settings(world: &mut World, step: &gherkin::Step, variant: String) -> Step {
     apply_with(world, &variant, step).await?;
-    runs_with_settings(world, step).await
+    runs_with_settings(world, step).await.map_err(|failure| failure.in_variant(&variant))
 }
 
 declare!(its_container_may_have: Implies("the setting 'maxmemory' of each master is present"));
@@ -185,11 +185,15 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
     let limit = limit.and_then(Quantity::of_limit).map(Quantity::units);
     let most: Option<u64> = world.setting("maxmemory").await?.parse().ok().filter(|most| *most > 0);
     let (Some(limit), Some(most)) = (limit, most) else {
-        return Err(Failure::violated("its memory is not limited, or its data is not").pointing_to(place));
+        return Err(Failure::violated("its memory is not limited, or its data is not")
+            .titled("the container has no memory limit, or Redis has no maxmemory")
+            .pointing_to(place));
     };
     match limit * 100 / most {
         same if same == percent => Ok(()),
-        other => Err(Failure::violated(format!("it may have {other} percent")).pointing_to(place)),
+        other => Err(Failure::violated(format!("it may have {other} percent"))
+            .titled(&format!("the memory limit is {other} percent of maxmemory, expected {percent}"))
+            .pointing_to(place)),
     }
 }
 
@@ -228,7 +232,8 @@ impl MemoryLimit {
         let Self { bytes, place } = self;
         match maxmemory.unwrap_or(0) {
             most if (1..bytes).contains(&most) => Ok(()),
-            most => Err(Failure::violated_at(place, format!("maxmemory is {most}{on}, and the container's memory limit is {bytes} bytes"))),
+            most => Err(Failure::violated_at(place, format!("maxmemory is {most}{on}, and the container's memory limit is {bytes} bytes"))
+                .titled(&format!("maxmemory is {most} bytes, which is not below the memory limit of {bytes}"))),
         }
     }
 }

@@ -141,7 +141,8 @@ async fn run_of(world: &mut World, is_meant: impl Fn(&roles::Server) -> bool) ->
         return Err(Failure::violated_at(
             redis.server.id.place.clone(),
             format!("{} is not ready: {}", redis.server.id.workload, other.view()),
-        ));
+        )
+        .titled(&format!("{} is not ready", redis.server.id.workload)));
     }
     world.engine.others.push(Rc::clone(&other));
     Ok(other)

@@ -142,7 +142,13 @@ impl Exchange {
             let failure = match self.fits(check, world) {
                 Ok(_) if has_helped => return Err(Failure::broken(SELF_FULFILLING)),
                 Ok(seen) if spent() <= limit => return Ok(Poll::Ready(seen)),
-                Ok(_) => return Err(Failure::violated(format!("the check held only after {:.1} s", spent().as_secs_f64()))),
+                Ok(_) => {
+                    return Err(Failure::violated(format!("the check held only after {:.1} s", spent().as_secs_f64())).titled(&format!(
+                        "the expected answer came after {:.1} s, expected within {:.1} s",
+                        spent().as_secs_f64(),
+                        limit.as_secs_f64()
+                    )));
+                }
                 Err(failure) => failure,
             };
             let Some(left) = limit.checked_sub(spent()) else { return Err(failure.after(spent())) };

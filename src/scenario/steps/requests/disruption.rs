@@ -69,7 +69,8 @@ pub(super) fn count_downtime(world: &mut World, request: &Request, downtime: &Do
         return Err(Failure::late(format!(
             "{seen}, with the outage of {:.1} s that the step before the request caused",
             down.as_secs_f64()
-        )));
+        ))
+        .titled(&format!("the answer comes too late after an outage of {:.1} s", down.as_secs_f64())));
     }
 
     if !downtime.longest().is_zero() && downtime.longest() + took > limit {

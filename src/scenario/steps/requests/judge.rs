@@ -6,7 +6,7 @@ use super::{
     interpretation::{assumed_unit, is_about_content},
     message::{expected, said, unexpected_error, violation},
     part::{Seen, select},
-    saw,
+    saw, title,
     truth::Truth,
     typed::{Shape, Typed},
 };
@@ -70,8 +70,10 @@ fn number_of(answers: &[Answer], check: &Check) -> Step<Answer> {
 
 fn each(check: &Check, fits: &[Fit<'_>], redactor: &Redactor) -> Step {
     let (unknown, unfit): (Vec<_>, Vec<_>) = fits.iter().filter(|fit| fit.truth != Truth::Yes).partition(|fit| fit.is_unknown());
-    let head = (unfit.len() > LISTED).then(|| Failure::violated(format!("{} of {} answers do not fit:", unfit.len(), fits.len())));
-    Failure::all(head.into_iter().chain(unfit.iter().chain(&unknown).take(LISTED).map(|fit| fit.failure(check, redactor))))
+    let listed: Vec<Failure> = unfit.iter().chain(&unknown).take(LISTED).map(|fit| fit.failure(check, redactor)).collect();
+    let title = listed.first().and_then(Failure::title).unwrap_or_default();
+    let head = Failure::violated(format!("{} of {} answers do not fit:", unfit.len(), fits.len())).titled(title);
+    Failure::all((unfit.len() > LISTED).then_some(head).into_iter().chain(listed))
 }
 
 fn count(check: &Check, fits: &[Fit<'_>], least: usize, most: usize, redactor: &Redactor) -> Step {
@@ -95,7 +97,9 @@ fn count(check: &Check, fits: &[Fit<'_>], least: usize, most: usize, redactor: &
             (0, 1..) => format!("at most {most}"),
             _ => least.to_string(),
         };
-        let head = Failure::violated(format!("{fitting} of {total} answers fit, and {wanted} should: {}", expected(check)));
+        let head = Failure::violated(format!("{fitting} of {total} answers fit, and {wanted} should: {}", expected(check)))
+            .titled(&format!("{fitting} of {total} answers fit, expected {wanted}"))
+            .titled(&format!("{fitting} of {total} answers are {}, expected {wanted}", expected(check)));
         let unfit = fits.iter().filter(|fit| are_too_few && matches!(fit.truth, Truth::No | Truth::Vacuous(_)));
         let listed = partial.into_iter().chain(unfit).take(LISTED).map(|fit| fit.failure(check, redactor));
         return Failure::all([head].into_iter().chain(listed));
@@ -172,7 +176,9 @@ impl<'a> Fit<'a> {
             }
             _ => expected(check),
         };
-        violation(check, &self.answer.origin, self.seen.as_ref(), &format!("{}; expected {wanted}", self.said(check, redactor)))
+        let text = format!("{}; expected {wanted}", self.said(check, redactor));
+        let failure = violation(check, &self.answer.origin, self.seen.as_ref(), &text);
+        title::of_check(failure, check, self.answer, self.seen.as_ref(), redactor)
     }
 }
 

@@ -4,12 +4,13 @@ use super::{
     answer::{Answer, ErrorOrigin, Kind, Origin, Status, shown},
     correction,
     part::Seen,
+    title::{self, wanted},
 };
 use crate::{
     base::redact::Redactor,
     scenario::steps::{
         Failure,
-        words::{Check, Comparison, Part, Reading, Subject, Value},
+        words::{Check, Comparison, Part, Reading, Subject},
     },
 };
 
@@ -21,7 +22,8 @@ pub(super) fn unexpected_error(answer: &Answer, redactor: &Redactor) -> Failure 
     if answer.status == Status::Error(ErrorOrigin::Syntax) {
         return Failure::broken(format!("{}; correct the command", answer.describe(redactor)));
     }
-    Failure::violated(format!("{}; expected a success", answer.describe(redactor))).standing_at(answer.origin.place.clone())
+    let failure = Failure::violated(format!("{}; expected a success", answer.describe(redactor)));
+    title::of_status(failure, answer, "a success").standing_at(answer.origin.place.clone())
 }
 
 /// What was seen, for a message.
@@ -62,30 +64,9 @@ pub(super) fn said(check: &Check, answer: &Answer, seen: Option<&Seen>, redactor
 }
 
 pub(super) fn expected(check: &Check) -> String {
-    let is_reading = matches!(check.subject, Subject::Reading(_));
-    let noun = if is_reading || check.part != Part::Whole { "a text" } else { "an answer" };
-    let wanted = match &check.comparison {
-        Comparison::Is(value) => value.to_string(),
-        Comparison::IsNot(value) => format!("anything but {value}"),
-        Comparison::Contains(text) => format!("{noun} with \"{text}\""),
-        Comparison::Lacks(text) => format!("{noun} without \"{text}\""),
-        Comparison::Matches(pattern) => format!("{noun} that matches \"{pattern}\""),
-        Comparison::Range(Some(low), Some(high)) => format!("{low} to {high}"),
-        Comparison::Range(Some(low), None) => format!("at least {low}"),
-        Comparison::Range(None, high) => format!("at most {}", high.as_ref().map(Value::to_string).unwrap_or_default()),
-        Comparison::Present => "it to be present".into(),
-        Comparison::Absent => "it to be absent".into(),
-        Comparison::HasAt(value, _) if is_reading => value.to_string(),
-        Comparison::HasAt(value, pointer) => format!("JSON with {} at {pointer}", value.text),
-        Comparison::Success => "a success".into(),
-        Comparison::Error(text) if text.is_empty() => "an error".into(),
-        Comparison::Error(text) => format!("the error \"{text}\""),
-        Comparison::Status(code) => format!("status {code}"),
-        Comparison::NoAnswer => "no answer".into(),
-    };
     match &check.part {
-        Part::Field(name) if !is_reading => format!("{wanted} in the field {name}"),
-        _ => wanted,
+        Part::Field(name) if !matches!(check.subject, Subject::Reading(_)) => format!("{} in the field {name}", wanted(check)),
+        _ => wanted(check),
     }
 }
 

@@ -29,6 +29,7 @@ mod send;
 mod shell;
 mod spelling;
 mod stand_in;
+mod title;
 mod truth;
 mod typed;
 mod unused_status;

@@ -183,7 +183,8 @@ impl Request {
                 let delivered = try_join_all((0..batches).map(|_| leg.delivered(size, target, until)));
                 let timeouts = answers.iter().rev().take_while(|answer| answer.status.is_silence() && answer.took.as_secs() >= 1);
                 if let Some(last) = timeouts.clone().next().filter(|_| timeouts.count() >= MOST_TIMEOUTS) {
-                    return Err(Failure::violated(format!("{MOST_TIMEOUTS} requests in a row timed out: {}", last.text)));
+                    return Err(Failure::violated(format!("{MOST_TIMEOUTS} requests in a row timed out: {}", last.text))
+                        .titled(&format!("{MOST_TIMEOUTS} requests in a row timed out")));
                 }
                 answers.extend(delivered.await?.into_iter().flatten());
             }

@@ -1,6 +1,7 @@
 //! Steps that carry out a runbook's own words.
 
 mod procedure;
+mod restore;
 
 use crate::{
     base::assumption::Topic,
@@ -30,6 +31,8 @@ use std::{
 
 /// The longest that one block may take: the time-outs that its own commands name stay below it.
 const LIMIT: Duration = Duration::from_secs(300);
+/// So many lines of its output are in the message of a block that fails.
+const SHOWN_LINES: usize = 3;
 
 declare!(the_runbook_is_carried_out: MayAddPods, MayAddObjects, RunsRunbook);
 /// Runs the block of commands in the manifests' `README.md` whose first line is `# runbook: ` and this name.
@@ -43,7 +46,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
     let document = Document::parse(&text, &path);
     let block = document.block(&id).map_err(|error| match &error {
         MarkdownError::NoBlock { .. } => Failure::absent(error.to_string()),
-        _ => Failure::violated(error.to_string()),
+        _ => Failure::violated(error.to_string()).titled(&format!("the runbook's {id} cannot be read")),
     });
     let mut block = block?.clone();
     world.stage.trust().admit_script(&block.text).map_err(Failure::skipped)?;
@@ -133,6 +136,7 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     if let Some(folder) = own_data.iter().find(|folder| names_folder(&block.text, folder)) {
         return Err(uses_own_data(what, folder));
     }
+    restore::record_procedure(world, &block.text);
     let mut slow_snapshots = SlowSnapshots::default();
     if world.engine.run.is_some() {
         let has = |wanted: &[&str]| block.text.split_whitespace().any(|word| wanted.iter().any(|one| word.eq_ignore_ascii_case(one)));
@@ -205,13 +209,21 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     // What earlier commands printed would hide the error.
     let of_last_call = output.calls.last().map(|call| call.stderr.trim());
     let error = of_last_call.filter(|text| !text.is_empty() && output.stderr.trim().ends_with(text)).unwrap_or(output.stderr.trim());
-    let failed = Failure::violated(format!("{what} fails at {line} ({}): {error}", output.ended)).standing_at([line]);
+    // redis-cli and many scripts print their errors on standard output.
+    let error = if error.is_empty() { last_lines(&output.stdout) } else { error.to_owned() };
+    let failed = Failure::violated(format!("{what} fails at {line} ({}): {error}", output.ended));
+    let failed = failed.titled(&format!("{what} fails ({})", output.ended)).standing_at([line]);
     let Some(run) = world.engine.run.clone() else { return Err(failed) };
     if output.calls.last().is_some_and(|call| !call.stderr.contains(run.plan.redis.data.dir.as_str())) {
         world.stage.assumed.touch(Topic::MissingFile);
     }
     run.poll().await?;
     Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
+}
+
+fn last_lines(output: &str) -> String {
+    let lines: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty()).collect();
+    if lines.is_empty() { "it printed nothing".to_owned() } else { lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n") }
 }
 
 /// Whether Redis is stopped or scaled to zero. A procedure that ends this is a healing.
@@ -341,7 +353,9 @@ async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {
     if output.code != 0 {
         let error = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned();
         let root = world.stage.place_of_field("/securityContext/readOnlyRootFilesystem").filter(|_| error.contains("Read-only"));
-        return Err(Failure::violated(format!("the document's backup fails: {error}")).pointing_to(root));
+        return Err(Failure::violated(format!("the document's backup fails: {error}"))
+            .titled("the document's backup with `redis-cli --rdb` fails")
+            .pointing_to(root));
     }
     // An empty dump would be ignored by everybody.
     let written = world.ledger().await?.acknowledged();

@@ -8,7 +8,7 @@ use crate::{
         Failure, Premise, Step, World, backup,
         manifests::pods::lone_pod,
         redis::sentinels,
-        runbook::{quoted_block, run_block},
+        runbook::{quoted_block, restore, run_block},
         world::runtime::Instance,
     },
     survival::{
@@ -73,7 +73,9 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
         return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
     }
     let backup = tokio::fs::read(world.stage.evidence().folder().join(&file)).await;
-    let backup = backup.map_err(|error| Failure::violated(format!("the backup {file} cannot be read: {error}")))?;
+    let backup = backup.map_err(|error| {
+        Failure::violated(format!("the backup {file} cannot be read: {error}")).titled("the procedure leaves no backup that can be read")
+    })?;
     let (redis, object, target) = (world.stage.redis()?, world.stage.redis_object()?, world.stage.target().await?);
     let start = "until [ -f /backup/dump.rdb ]; do sleep 0.1; done; exec redis-server --dir /backup --protected-mode no";
     let container = json!({
@@ -99,7 +101,8 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
     loaded.await.map_err(untried)?;
     let comparison = client.compare(&ledger, &endpoint).await?;
     if !comparison.is_whole() {
-        return Err(Failure::violated(format!("the backup {file} is incomplete: {comparison}")));
+        return Err(Failure::violated(format!("the backup {file} is incomplete: {comparison}"))
+            .titled(&format!("in the backup, {}", comparison.summary())));
     }
     world.stage.note(format!("a separate Redis loaded all {} acknowledged writes from the backup", ledger.acknowledged()));
     Ok(())
@@ -109,7 +112,7 @@ declare!(the_restore_works: ChecksRestore);
 /// Reads back all acknowledged writes after a restore. If the data was neither deleted nor replaced, the scenario is not tested.
 #[then("the restore brings back every acknowledged write")]
 async fn the_restore_works(world: &mut World) -> Step {
-    check_restore(world, Failure::violated("the procedure restores nothing: every acknowledged write is lost")).await
+    check_restore(world, None).await
 }
 
 declare!(the_restore_works_or_is_ignored: ChecksRestore);
@@ -117,7 +120,7 @@ declare!(the_restore_works_or_is_ignored: ChecksRestore);
 #[then("the restore brings back every acknowledged write, or Redis ignores the file")]
 async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
     let reason = format!("{IGNORED}; add your own procedures to README.md as the blocks `# runbook: backup` and `# runbook: restore`");
-    check_restore(world, Failure::unsupported(Capability::Field("restore".into()), reason)).await
+    check_restore(world, Some(Failure::unsupported(Capability::Field("restore".into()), reason))).await
 }
 
 const IGNORED: &str = "copying dump.rdb into the pod and restarting it restores nothing: Redis overwrites the file when it stops, \
@@ -136,7 +139,8 @@ impl World {
     }
 }
 
-async fn check_restore(world: &mut World, if_ignored: Failure) -> Step {
+/// `if_ignored` replaces the violation if no write is back.
+async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> Step {
     let (_, comparison) = world.comparison().await?;
     if comparison.is_whole() {
         let run = world.run().await?;
@@ -152,6 +156,11 @@ async fn check_restore(world: &mut World, if_ignored: Failure) -> Step {
         world.grounds.allows_loss = true;
         return Ok(());
     }
-    let failure = if comparison.is_lost() { if_ignored } else { Failure::violated(format!("the restore is incomplete: {comparison}")) };
+    let failure = match if_ignored {
+        _ if !comparison.is_lost() => Failure::violated(format!("the restore is incomplete: {comparison}"))
+            .titled(&format!("after the restore, {}", comparison.summary())),
+        Some(failure) => failure,
+        None => restore::nothing_restored(world).await,
+    };
     Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly"])))
 }

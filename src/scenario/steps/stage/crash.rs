@@ -97,6 +97,10 @@ impl Stage {
         let log = if obstacle.ending.is_some() { self.log_tail(&container).await } else { Vec::new() };
         let applied = self.applied().cloned().unwrap_or_default();
         let failed = FailedPod { workload: object, roles: &roles, applied: &applied, obstacle, log };
+        let title = match &obstacle.ending {
+            Some(name) => format!("container {name} of {} does not start", object.key()),
+            None => format!("a container of {} cannot be created", object.key()),
+        };
         match failed.diagnose() {
             Diagnosis::Runtime(text) => Failure::broken(text),
             Diagnosis::StandIn { lack, place } => needs_image(lack, &place),
@@ -108,12 +112,17 @@ impl Stage {
             Diagnosis::NotCreated { cause, place } => {
                 let written = self.case.subject.manifests().await.ok();
                 let record = written.and_then(|written| key_of_an_operator(&written, object, &obstacle.words));
-                Failure::violated(format!("{}, at {place}", cause.text)).standing_at([place]).caused_by(cause).held_against(record)
+                Failure::violated(format!("{}, at {place}", cause.text))
+                    .titled(&title)
+                    .standing_at([place])
+                    .caused_by(cause)
+                    .held_against(record)
             }
             Diagnosis::Exits { cause, place } => {
                 let log = if failed.log.is_empty() { "it says nothing".to_owned() } else { format!("its log: {}", failed.log.join(" / ")) };
                 let of_file = self.record_of_file(object, &container.container, &failed.log).await;
-                let failure = Failure::violated(format!("{}, at {place}; {log}", cause.text)).standing_at([place]).caused_by(cause);
+                let failure =
+                    Failure::violated(format!("{}, at {place}; {log}", cause.text)).titled(&title).standing_at([place]).caused_by(cause);
                 self.record_of_crash(&object.key()).map_or_else(|broken| broken, |record| failure.held_against(record.or(of_file)))
             }
         }

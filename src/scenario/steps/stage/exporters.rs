@@ -14,6 +14,13 @@ use crate::{
 };
 use serde_json::Value;
 
+impl From<Crash> for Failure {
+    fn from(Crash { exporter, cause, places, .. }: Crash) -> Self {
+        let title = format!("container {} of {} crash-loops", exporter.container, exporter.owner);
+        Self::violated(&cause.text).titled(&title).standing_at(places).caused_by(cause)
+    }
+}
+
 impl Stage {
     /// The exporters that crashed in another scenario with the same manifests. A scenario about deploying them keeps them, unless it shares
     /// its deployment.
@@ -61,7 +68,7 @@ impl Stage {
     /// A step that needs an exporter which was left out fails by its crash; the target lacks nothing.
     pub(in crate::scenario::steps) fn blame_exporter(&self, failure: Failure) -> Failure {
         match self.left_out_exporters().into_iter().find(|crash| failure.lacks_program(&crash.exporter.image)) {
-            Some(Crash { cause, places, .. }) => Failure::violated(&cause.text).standing_at(places).caused_by(cause),
+            Some(crash) => crash.into(),
             None => failure,
         }
     }

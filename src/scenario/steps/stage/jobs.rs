@@ -155,6 +155,7 @@ impl Job {
         let missing = Assumption::hindering(Kind::Invented, self.key.to_string(), "it needs something that the manifests do not have");
         ended.map_err(|late| late.pointing_to(Some(self.place.clone())).undecided_if(is_our_limit))?.map_err(|obstacle| {
             Failure::violated_at(self.place.clone(), format!("{} does not start: {}", self.key, obstacle.words))
+                .titled(&format!("{} does not start", self.key))
                 .held_against(obstacle.missing.then_some(missing))
         })
     }

@@ -201,7 +201,9 @@ impl Stage {
             std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
                 Failure::absent(format!("the manifests have no file {name}"))
             }
-            _ => Failure::violated(format!("the document names {name}, and {} cannot be read: {error}", path.display())),
+            _ => Failure::violated(format!("the document names {name}, and {} cannot be read: {error}", path.display()))
+                .titled("a file that the document names cannot be read")
+                .titled(&format!("the document names {name}, which cannot be read")),
         })?;
         self.evidence().redactor().learn_from_output(text.as_bytes());
         // A copy is changed already.

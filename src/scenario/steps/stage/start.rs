@@ -53,9 +53,9 @@ impl World {
                 Box::pin(self.stage.share_failure(&failure, key)).await?;
                 failure
             }
-            Err(FailedStart { guarantee, message, cause, places, findings, .. }) => {
+            Err(FailedStart { guarantee, title, message, cause, places, findings, .. }) => {
                 self.stage.note(format!("the same manifests did not start for {guarantee}, whose evidence has the logs"));
-                let failure = Failure::violated(message).standing_at(places).with_findings(findings);
+                let failure = Failure::violated(message).titled(&title).standing_at(places).with_findings(findings);
                 cause.into_iter().fold(failure, Failure::caused_by)
             }
         };
@@ -116,6 +116,7 @@ impl Stage {
         let failed = FailedStart {
             guarantee: self.case.guarantee.clone(),
             message: step_and_message(&failure.clone().at(String::new())).1.to_owned(),
+            title: failure.title().unwrap_or_default().to_owned(),
             cause: failure.cause().cloned(),
             places: failure.places().to_vec(),
             findings: failure.findings().to_vec(),

@@ -64,6 +64,8 @@ impl World {
 pub(in crate::scenario::steps) async fn unhealthy(world: &mut World, run: &Run, what: &str, settling: Settling) -> Failure {
     let seen: Vec<&str> = settling.problems.iter().map(|problem| problem.text.as_str()).collect();
     let failure = Failure::violated(format!("{what}: {}", seen.join("; ")));
+    let first = seen.first().copied().unwrap_or_default();
+    let failure = failure.titled("Redis does not become healthy").titled(what).titled(first).titled(&format!("{what}: {first}"));
     let symptoms = run.record_problems(settling);
     world.with_findings(run, failure, symptoms).await
 }
@@ -83,8 +85,20 @@ pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen:
     failure.pointing_to(world.stage.place_of_data())
 }
 
+/// The failure for replicas that do not catch up.
+pub(in crate::scenario::steps) async fn not_in_sync(world: &mut World, run: &Run, failure: Failure) -> Failure {
+    let symptoms = run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
+    world.with_findings(run, failure.titled("a replica does not catch up with its master"), symptoms).await
+}
+
 /// The failure for a master that no replica replaced.
 pub(in crate::scenario::steps) async fn not_promoted(world: &mut World, run: &Run, failure: Failure) -> Failure {
+    let had_replicas = run.observation.borrow().before.view.replicas().next().is_some();
+    let failure = if had_replicas {
+        failure
+    } else {
+        failure.titled("no master has a replica that could take over").fixed_by("Give each master a replica on another node.")
+    };
     world.with_findings(run, failure, run.record_failed_election().into_iter().collect()).await
 }
 

@@ -51,7 +51,10 @@ impl World {
         let refusal = match reply.map_err(|failure| failure.undecided_if(Some(unknown(""))))?.answer {
             Answer::Value(value) => return only_value(&value.to_json(), name),
             Answer::Refused(reason) => reason,
-            Answer::Unknown(reason) => return Err(Failure::violated(format!("CONFIG GET {name} gets no answer: {reason}"))),
+            Answer::Unknown(reason) => {
+                return Err(Failure::violated(format!("CONFIG GET {name} gets no answer: {reason}"))
+                    .titled(&format!("CONFIG GET {name} gets no answer")));
+            }
         };
         if let Some((_, field)) = IN_INFO.iter().find(|(setting, _)| *setting == name)
             && let Some(info) = self.reply(&instance.endpoint, &["INFO"]).await?.text()

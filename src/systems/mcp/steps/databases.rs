@@ -35,7 +35,11 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
         if database != row[1] {
             let seen = format!("{} on port {port} uses database {database} where the document says {}", server.workload.key(), row[1]);
             let change = format!("Set `REDIS_DB` of {} to {}.", server.workload.name(), row[1]);
-            failures.push(Failure::violated_at(server.place.clone(), seen).unsafely_fixed_by(change));
+            failures.push(
+                Failure::violated_at(server.place.clone(), seen)
+                    .titled(&format!("{} uses database {database}, expected {}", server.workload.name(), row[1]))
+                    .unsafely_fixed_by(change),
+            );
         }
         let set = world.stage.set()?;
         let Some(workload) = Workload::of(&server.workload) else { continue };
@@ -46,7 +50,11 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
         {
             let name = server.workload.key();
             let seen = format!("the Service on port {port} leads past {name}, whose MCP_PORT is {listens}");
-            failures.push(Failure::violated_at(place, seen).fixed_by(format!("Let the `targetPort` for {} be its `MCP_PORT`.", name.name)));
+            failures.push(
+                Failure::violated_at(place, seen)
+                    .titled(&format!("the Service on port {port} misses {}, whose MCP_PORT is {listens}", name.name))
+                    .fixed_by(format!("Let the `targetPort` for {} be its `MCP_PORT`.", name.name)),
+            );
         }
     }
     world.premise(Premise::AtLeastOne("row in the table"), !listed.is_empty());
@@ -103,7 +111,11 @@ async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
             && let Some(server) = servers.iter().find(|server| server.database == Some(number))
         {
             let text = format!("{} uses database {number}, which belongs to {}", workload.object.key(), server.workload.key());
-            failures.push(Failure::violated_at(place, text));
+            failures.push(Failure::violated_at(place, text).titled(&format!(
+                "{} uses database {number} of {}",
+                workload.object.name(),
+                server.workload.name()
+            )));
         }
     }
     Failure::all(failures)

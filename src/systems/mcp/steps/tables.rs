@@ -83,8 +83,11 @@ fn compare(page: &Document, expected: &[Vec<String>]) -> Step<Vec<String>> {
         for row in table.rows.iter().filter(|row| number(row.cell(index)).is_some() || table.header[index] == header[0]) {
             if let Some(other) = seen.insert(row.cell(index), row) {
                 let text = format!("the table says {} a second time, after {}", row.cell(index), other.place);
-                failures
-                    .push(Failure::violated_at(row.place.clone(), text).fixed_by(format!("Let only one row have {}.", row.cell(index))));
+                failures.push(
+                    Failure::violated_at(row.place.clone(), text)
+                        .titled(&format!("the table has {} in two rows", row.cell(index)))
+                        .fixed_by(format!("Let only one row have {}.", row.cell(index))),
+                );
             }
         }
     }
@@ -149,7 +152,8 @@ async fn the_next_available_is_not_in_use(world: &mut World, name: String) -> St
 async fn the_next_available_is(world: &mut World, name: String, expected: u64) -> Step {
     match next_database(world, &name).await? {
         (next, _) if next == expected => Ok(()),
-        (next, place) => Err(Failure::violated_at(place, format!("the next is said to be {next}, where the document says {expected}"))),
+        (next, place) => Err(Failure::violated_at(place, format!("the next is said to be {next}, where the document says {expected}"))
+            .titled(&format!("the page names {next} as the next free database, expected {expected}"))),
     }
 }
 
@@ -178,7 +182,11 @@ async fn the_table_matches_the_manifests(world: &mut World, name: String) -> Ste
                 format!("Add a row for {} to {name}.", workload.name),
             ),
         };
-        failures.push(Failure::violated_at(server.place, problem).fixed_by(change));
+        failures.push(
+            Failure::violated_at(server.place, problem)
+                .titled(&format!("the table of databases has no row that matches {}", workload.name))
+                .fixed_by(change),
+        );
     }
     Failure::all(failures)
 }

@@ -28,9 +28,12 @@ struct Seen {
 /// A slow read makes a change late too. Only an old value in the cache points to the invalidation.
 fn late_change(all: &[Seen], limit: Duration, words: String) -> Failure {
     if all.iter().all(|seen| seen.stale_ms.is_some_and(|stale| Duration::from_millis(stale) < limit)) {
-        return Failure::late(format!("{words}; no request made after the limit got an old value from the cache"));
+        return Failure::late(format!("{words}; no request made after the limit got an old value from the cache"))
+            .titled("a client sees a change too late");
     }
-    Failure::violated(words).fixed_by("Let the client delete the cached entry whenever it changes the original.")
+    Failure::violated(words)
+        .titled("a client gets an old value from the cache after a change")
+        .fixed_by("Let the client delete the cached entry whenever it changes the original.")
 }
 
 /// Each client's view, in the order of the clients.

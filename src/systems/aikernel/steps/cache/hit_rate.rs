@@ -59,7 +59,8 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
         if world.setting("maxmemory-policy").await? != "noeviction" {
             return Err(Failure::broken(seen));
         }
-        let failure = Failure::violated(format!("{seen}: with noeviction a full cache refuses new entries"));
+        let failure = Failure::violated(format!("{seen}: with noeviction a full cache refuses new entries"))
+            .titled("with noeviction, a full cache refuses new entries");
         return Err(failure
             .pointing_to(world.stage.place_of_setting(&["maxmemory-policy"]))
             .needing_setting("maxmemory-policy", "allkeys-lru"));
@@ -93,7 +94,9 @@ async fn the_hit_rate_is_at_least(world: &mut World, wanted: u32) -> Step {
     let seconds = Duration::from_millis(tally.took_ms).as_secs_f64();
     let words = format!("{percent:.1} percent of {requests} requests in {seconds:.0} s were answered by the cache");
     if percent < f64::from(wanted) {
-        let failure = Failure::violated(words).pointing_to(world.stage.place_of_service_setting("ResourceCacheTtlSeconds"));
+        let failure = Failure::violated(words)
+            .titled(&format!("the hit rate is {percent:.1} percent, expected at least {wanted}"))
+            .pointing_to(world.stage.place_of_service_setting("ResourceCacheTtlSeconds"));
         let evicts = world.stage.redis()?.role.server.config.value("maxmemory-policy").is_some_and(|policy| policy != "noeviction");
         // Entries that were cached and not evicted have expired.
         let have_expired = evicts && evicted == 0 && tally.done > 0;

@@ -67,6 +67,7 @@ async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
     }
     match keys.iter().find(|key| !key.starts_with(&prefix)) {
         Some(key) => Err(Failure::violated(format!("Redis has a key {key}"))
+            .titled(&format!("a key of the cache lacks the prefix {prefix}"))
             .pointing_to(world.stage.place_of_service_setting("InstanceName"))
             .fixed_by(format!("Set `InstanceName` to `{prefix}`."))),
         None => Ok(()),
@@ -98,7 +99,9 @@ async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> S
                     passed.as_secs_f64(),
                     wanted.as_secs()
                 );
-                let failure = Failure::violated(words).pointing_to(world.stage.place_of_service_setting(setting));
+                let failure = Failure::violated(words)
+                    .titled(&format!("a cached item does not have the TTL of {} s", wanted.as_secs()))
+                    .pointing_to(world.stage.place_of_service_setting(setting));
                 failures.push(failure.fixed_by(format!("Set `{setting}` to {}.", wanted.as_secs())));
                 // One key stands for its kind.
                 break;
@@ -130,7 +133,9 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
             (!value.starts_with(&GZIP) || value.len() >= length).then_some("is not compressed in Redis")
         };
         if let Some(wrong) = wrong {
-            let failure = Failure::violated(format!("{}, a text of {length} bytes, {wrong}", thing.key)).pointing_to(place);
+            let failure = Failure::violated(format!("{}, a text of {length} bytes, {wrong}", thing.key))
+                .titled(&format!("a cached text of {length} bytes {wrong}"))
+                .pointing_to(place);
             // A short text was compressed, so compression is on.
             return Err(if length <= threshold {
                 failure.fixed_by(format!("Raise `CompressionThresholdBytes` to {threshold}."))

@@ -118,7 +118,8 @@ impl Service {
 
     /// The same for what must be answered.
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Step<T> {
-        self.ask("GET", path, Limits::PATIENT).await?.map_err(Failure::violated)
+        let answer = self.ask("GET", path, Limits::PATIENT).await?;
+        answer.map_err(|reason| Failure::violated(reason).titled(&format!("{self} does not answer a request")))
     }
 
     /// The text of a thing, from the cache or from behind it.

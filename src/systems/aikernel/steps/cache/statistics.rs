@@ -27,7 +27,10 @@ impl Scrape {
     async fn of(service: &Service) -> Step<Self> {
         let body = service.request("GET", "/metrics", Limits::PATIENT).await?.map_err(Failure::violated)?;
         let text = String::from_utf8_lossy(&body);
-        Sample::all(&text).map(Self).map_err(|line| Failure::violated(format!("{service} shows a line that is no metric: {line}")))
+        Sample::all(&text).map(Self).map_err(|line| {
+            Failure::violated(format!("{service} shows a line that is no metric: {line}"))
+                .titled(&format!("{service} serves invalid metrics"))
+        })
     }
 
     /// All series of that name together; `None` without any.
@@ -48,7 +51,9 @@ async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step
     let first = Scrape::of(service).await?;
     let missing: Vec<&str> = METRICS.names().into_iter().filter(|name| first.sum(name).is_none()).collect();
     if !missing.is_empty() {
-        return Err(Failure::violated(format!("{service} does not show {}", missing.join(", "))).fixed_by("Turn the client's metrics on."));
+        return Err(Failure::violated(format!("{service} does not show {}", missing.join(", ")))
+            .titled(&format!("{service} lacks {} of its metrics", missing.len()))
+            .fixed_by("Turn the client's metrics on."));
     }
     let (before, published) = first.asked();
     // Something that the next figures must have in them, and these never.
@@ -64,7 +69,9 @@ async fn interval(service: &Service, seconds: u32, place: Option<Place>) -> Step
         .map_err(|failure| failure.pointing_to(place.clone()))?;
     let between = again - published;
     if (between - f64::from(seconds)).abs() > SLACK {
-        return Err(Failure::violated(format!("{service} publishes them after {between:.1} s")).pointing_to(place));
+        return Err(Failure::violated(format!("{service} publishes them after {between:.1} s"))
+            .titled(&format!("{service} publishes its statistics only after {between:.1} s"))
+            .pointing_to(place));
     }
     if after <= before {
         return Err(Failure::violated(format!("{service} publishes {after} requests, and had {before} before another one")));

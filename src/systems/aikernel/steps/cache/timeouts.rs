@@ -83,6 +83,7 @@ async fn each_client_waits(world: &mut World, wanted: u64) -> Step {
             let words = format!("{service} waits {took} ms for {what}");
             failures.push(
                 Failure::violated(words)
+                    .titled(&format!("{service} waits {took} ms for {what}, expected {wanted} ms"))
                     .pointing_to(world.stage.place_of_service_setting(setting))
                     .fixed_by(format!("Set `{setting}` to {wanted}.")),
             );

@@ -55,13 +55,14 @@ async fn the_server_works_as_before(world: &mut World, server: String, tenant: S
     let mut failures = Vec::new();
     for server in server::running_servers(world, &server).await? {
         if let Err(seen) = works_as_before(world, &server, &tenant).await? {
-            let seen = format!("{server} does not know {tenant:?} any more: {seen}");
+            let title = format!("{server} does not know {tenant:?} any more");
+            let seen = format!("{title}: {seen}");
             // The volume is to blame only if Redis has lost the key.
             let is_lost = matches!(world.stored_tenant(&server, &tenant).await, Ok(None));
             failures.push(if is_lost {
-                world.stage.blame_persistence(Failure::violated(seen))?
+                world.stage.blame_persistence(Failure::violated(seen).titled(&title))?
             } else {
-                server.violation(seen).fixed_by("In the server's code, load each tenant from Redis at the start.")
+                server.violation(seen).titled(&title).fixed_by("In the server's code, load each tenant from Redis at the start.")
             });
             continue;
         }
@@ -91,7 +92,11 @@ async fn the_server_answers_with_the_text(world: &mut World, server: String, ten
         if world.state.get::<Register>().in_guessed_variable.contains(&server.tenant_key(&tenant)) {
             return Err(unknown_environment(&servers)?);
         }
-        failures.push(server.violation(format!("{server} does not use the settings {text:?} for {tenant:?}: {called}")));
+        failures.push(
+            server
+                .violation(format!("{server} does not use the settings {text:?} for {tenant:?}: {called}"))
+                .titled(&format!("{server} does not use the expected settings for {tenant:?}")),
+        );
     }
     Failure::all(failures)
 }
@@ -106,10 +111,16 @@ pub(super) async fn the_server_knows_no_tenant(world: &mut World, server: String
             Called::Refused(reason) => world.stage.note(format!("{server} says: {reason}")),
             Called::Done(answer) => {
                 failures.push(
-                    Failure::violated(format!("{server} still works for {tenant:?}: {answer}")).standing_at(world.stage.place_of_data()),
+                    Failure::violated(format!("{server} still works for {tenant:?}: {answer}"))
+                        .titled(&format!("{server} still works for {tenant:?}"))
+                        .standing_at(world.stage.place_of_data()),
                 );
             }
-            other => failures.push(server.violation(format!("{server} gives no error for {tenant:?}: {other}"))),
+            other => failures.push(
+                server
+                    .violation(format!("{server} gives no error for {tenant:?}: {other}"))
+                    .titled(&format!("{server} gives no error for the unknown tenant {tenant:?}")),
+            ),
         }
     }
     Failure::all(failures)
@@ -145,7 +156,8 @@ async fn the_server_gets_this_request(world: &mut World, step: &gherkin::Step, s
     let request =
         HttpRequest { method: "POST".into(), url: server.endpoint.url.clone(), body: body.trim().into(), ..HttpRequest::default() };
     let answer = world.client().await?.http(&request).await?;
-    let answer = answer.map_err(|reason| server.violation(format!("{server} does not answer: {reason}")))?;
+    let answer = answer
+        .map_err(|reason| server.violation(format!("{server} does not answer: {reason}")).titled(&format!("{server} does not answer")))?;
     world.stage.note(format!("{server} answers: {}", String::from_utf8_lossy(&answer.body)));
     world.state.get_mut::<Register>().status = Some(answer.status);
     Ok(())
@@ -156,7 +168,10 @@ async fn the_server_gets_this_request(world: &mut World, step: &gherkin::Step, s
 async fn it_is_answered_with_status(world: &mut World, expected: u16) -> Step {
     match world.state.get::<Register>().status {
         Some(status) if status == expected => Ok(()),
-        Some(status) => Err(Failure::violated(format!("the status is {status}"))),
+        Some(status) => {
+            Err(Failure::violated(format!("the status is {status}"))
+                .titled(&format!("the server answers the request with status {status}")))
+        }
         None => Err(Failure::broken("no request was sent by an earlier step")),
     }
 }

@@ -44,10 +44,15 @@ async fn no_server_gets_the_injected_port(world: &mut World) -> Step {
         let Some((text, place)) = world.stage.injected_port(&server.workload.key())? else { continue };
         let name = SERVERS.iter().find(|(_, port, _)| server.ports.contains(port)).map_or(server.workload.name(), |(name, ..)| name);
         if world.stage.crashes(name).await? {
-            failures.push(Failure::violated_at(place, format!("the server crashes: {text}")));
+            failures.push(
+                Failure::violated_at(place, format!("the server crashes: {text}"))
+                    .titled(&format!("the {name} server crashes on the REDIS_PORT that Kubernetes sets")),
+            );
             continue;
         }
-        world.warn(Failure::violated_at(place, text))?;
+        world.warn(
+            Failure::violated_at(place, text).titled(&format!("Kubernetes gives the {name} server a REDIS_PORT that is no number")),
+        )?;
     }
     Failure::all(failures)
 }

@@ -54,7 +54,10 @@ pub(super) async fn register_tenant(world: &mut World, server: &Server, tenant: 
         let lines = [first.lines(Purpose::Register), call.lines(Purpose::Call)].concat();
         return Err(server.needs_config(&values.generalize(&problem), lines));
     }
-    Err(server.violation(format!("{server} {problem}")))
+    Err(server
+        .violation(format!("{server} {problem}"))
+        .titled(&format!("{server} does not register a tenant as expected"))
+        .titled(&format!("{server} {problem}")))
 }
 
 /// Records a tenant that the server has accepted and works for. The inner error says what it did instead.
@@ -153,9 +156,12 @@ async fn the_tenant_is_registered_at_once(world: &mut World, tenant: String, fir
         client.call_tool_at(&server.endpoint, &invocation.tool, values.fill(&invocation.arguments).into())
     });
     for ((invocation, values, server), answer) in requests.iter().zip(futures::future::try_join_all(calls).await?) {
-        confirm(world, server, invocation, values, interpret(answer))
-            .await?
-            .map_err(|problem| server.violation(format!("{server} {problem}")))?;
+        confirm(world, server, invocation, values, interpret(answer)).await?.map_err(|problem| {
+            server
+                .violation(format!("{server} {problem}"))
+                .titled(&format!("{server} does not register a tenant as expected"))
+                .titled(&format!("{server} {problem}"))
+        })?;
     }
     Ok(())
 }
@@ -182,7 +188,12 @@ async fn a_client_tries_to_register_these(world: &mut World, step: &gherkin::Ste
                     .then(|| format!("refuses {name:?}, but stores a key for it")),
             };
             if let Some(problem) = problem {
-                failures.push(server.violation(format!("{server} {problem}")));
+                failures.push(
+                    server
+                        .violation(format!("{server} {problem}"))
+                        .titled(&format!("{server} does not register a tenant as expected"))
+                        .titled(&format!("{server} {problem}")),
+                );
             }
         }
     }
@@ -199,7 +210,11 @@ async fn each_is_kept_or_refused(world: &mut World) -> Step {
         match (&answer, world.stored_tenant(&server, &tenant).await?) {
             (Called::Done(_), Some(_)) => world.stage.note(format!("{server} accepts and stores {name}")),
             (Called::Done(_), None) => failures.push(server.violation(format!("{server} registers {name}, but its key is not in Redis"))),
-            (_, Some(_)) => failures.push(server.violation(format!("{server} stores {name} although its registration failed: {answer}"))),
+            (_, Some(_)) => failures.push(
+                server
+                    .violation(format!("{server} stores {name} although its registration failed: {answer}"))
+                    .titled(&format!("{server} stores a tenant although its registration failed")),
+            ),
             (_, None) => world.stage.note(format!("{server} does not store {name}: {answer}")),
         }
     }
@@ -230,7 +245,11 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
     for Attempt { server, answer, .. } in last_attempts(world)? {
         match answer {
             Called::Refused(reason) => world.stage.note(format!("refused: {reason}")),
-            other => failures.push(server.violation(format!("{server} registers {tenant:?}: {other}"))),
+            other => failures.push(
+                server
+                    .violation(format!("{server} registers {tenant:?}: {other}"))
+                    .titled(&format!("{server} registers {tenant:?}, expected a refusal")),
+            ),
         }
     }
     Failure::all(failures)?;
@@ -242,10 +261,11 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
 async fn it_is_not_kept_yet(world: &mut World) -> Step {
     let attempts = last_attempts(world)?;
     let silent = attempts.iter().filter(|attempt| !has_warned(world, attempt));
-    Failure::all(
-        silent
-            .map(|Attempt { server, answer, .. }| server.violation(format!("without Redis {server} answers a registration with {answer}"))),
-    )
+    Failure::all(silent.map(|Attempt { server, answer, .. }| {
+        server
+            .violation(format!("without Redis {server} answers a registration with {answer}"))
+            .titled(&format!("without Redis, {server} does not warn that a tenant is not stored"))
+    }))
 }
 
 /// Redis must not hold the tenant of the last registration, and the server must have answered with an error or a warning.
@@ -259,7 +279,11 @@ async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> Step {
             return Err(Failure::broken(format!("Redis has stored {tenant:?}; make it refuse writes in an earlier step")));
         }
         if matches!(answer, Called::Done(_)) && !has_warned(world, &attempt) {
-            failures.push(server.violation(format!("{server} reports success although Redis has not stored {tenant:?}: {answer}")));
+            failures.push(
+                server
+                    .violation(format!("{server} reports success although Redis has not stored {tenant:?}: {answer}"))
+                    .titled(&format!("{server} reports success although Redis has not stored {tenant:?}")),
+            );
             continue;
         }
         world.stage.note(format!("{server} answers: {answer}"));

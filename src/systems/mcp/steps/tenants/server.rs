@@ -248,7 +248,9 @@ pub(super) async fn running_servers(world: &mut World, name: &str) -> Step<Vec<S
         world.stage.ready_pod(server, None).await.map_err(|failure| failure.unless(doubt))?;
         if let Some(known) = world.state.get::<Register>().servers.get(&server.name) {
             *server = known.clone();
-            list_tools(world, server).await?.map_err(|(_, reason)| server.violation(format!("{server} rejects its clients: {reason}")))?;
+            list_tools(world, server).await?.map_err(|(_, reason)| {
+                server.violation(format!("{server} rejects its clients: {reason}")).titled(&format!("{server} rejects its clients"))
+            })?;
         } else {
             find_endpoint(world, server).await?;
             world.state.get_mut::<Register>().servers.insert(server.name.clone(), server.clone());

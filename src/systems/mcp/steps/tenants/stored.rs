@@ -83,9 +83,13 @@ async fn has_all_parameters(world: &mut World, server: &Server, tenant: &str, da
     let arguments = world.registered_tenant(server, tenant)?.arguments;
     has_key(world, server, database, key).await?;
     let stored = serde_json::from_str(&stored_text(world, database, key).await?.unwrap_or_default());
-    let stored = stored.map_err(|error| server.violation(format!("{key} in database {database} is not JSON: {error}")))?;
+    let stored = stored.map_err(|error| {
+        server.violation(format!("{key} in database {database} is not JSON: {error}")).titled(&format!("{key} is not stored as JSON"))
+    })?;
     match difference(tenant, &arguments, &stored) {
-        Some(difference) => Err(server.violation(format!("{key} in database {database} is not what was registered: {difference}"))),
+        Some(difference) => Err(server
+            .violation(format!("{key} in database {database} is not what was registered: {difference}"))
+            .titled(&format!("{key} is not stored as it was registered"))),
         None => Ok(()),
     }
 }
@@ -258,7 +262,11 @@ async fn the_server_has_these_tenants(world: &mut World, server: String, count: 
             world.in_database(server.database, &["RENAME", &server.key(tenant), &format!("hidden:{tenant}")]).await?;
         }
         for tenant in &called {
-            let not_loaded = |seen| server.violation(format!("{server} did not load {tenant:?} at its start. With the key hidden: {seen}"));
+            let not_loaded = |seen| {
+                server
+                    .violation(format!("{server} did not load {tenant:?} at its start. With the key hidden: {seen}"))
+                    .titled(&format!("{server} did not load {tenant:?} at its start"))
+            };
             calls::works_as_before(world, &server, tenant).await?.map_err(not_loaded)?;
             world.in_database(server.database, &["RENAME", &format!("hidden:{tenant}"), &server.key(tenant)]).await?;
         }

@@ -1,0 +1,77 @@
+//! Explains a restore that brought nothing back, from the commands of its procedures and the settings of Redis.
+
+use crate::scenario::steps::{Failure, World};
+
+const NOTHING: &str = "the procedure restores nothing: every acknowledged write is lost";
+/// A procedure with one of these may keep Redis from saving over the copied file.
+const AVOIDS_SAVE: [&str; 6] = ["nosave", "set save", "scale", "stop", " down", "kill"];
+
+/// The commands of all procedures so far, in lower case.
+#[derive(Default)]
+struct Procedures(String);
+
+/// Why Redis did not load a snapshot that was copied into its data directory.
+#[derive(Debug, PartialEq, Eq)]
+enum Obstacle {
+    AppendOnlyFile,
+    SaveAtShutdown,
+}
+
+pub(super) fn record_procedure(world: &mut World, commands: &str) {
+    world.state.get_mut::<Procedures>().0.push_str(&commands.to_lowercase());
+}
+
+/// The violation, with its cause and its fix if they are known.
+pub(super) async fn nothing_restored(world: &mut World) -> Failure {
+    // The violation stands without the settings.
+    let is_append_only = world.setting("appendonly").await.is_ok_and(|value| value == "yes");
+    let saves = world.setting("save").await.is_ok_and(|value| !value.is_empty());
+
+    let (cause, change) = match obstacle(&world.state.get::<Procedures>().0, is_append_only, saves) {
+        None => return Failure::violated(NOTHING),
+        Some(Obstacle::AppendOnlyFile) => (
+            "Redis loads its append-only file and ignores the snapshot",
+            "Stop Redis and its replicas, copy the snapshot, and start Redis with `appendonly no`. \
+            Then run `CONFIG SET appendonly yes`, and let the rewrite finish before the next restart.",
+        ),
+        Some(Obstacle::SaveAtShutdown) => (
+            "Redis overwrites the snapshot when it stops",
+            "Stop Redis and its replicas before you copy the snapshot, so that nothing overwrites it.",
+        ),
+    };
+    Failure::violated(format!("{NOTHING}; {cause}")).titled(&format!("the restore brings nothing back: {cause}")).fixed_by(change)
+}
+
+/// `None` if the commands copy no snapshot, or may deal with the obstacle.
+fn obstacle(commands: &str, is_append_only: bool, saves: bool) -> Option<Obstacle> {
+    if !commands.contains(".rdb") || commands.contains("appendonly") || commands.contains("aof") {
+        return None;
+    }
+    if is_append_only {
+        return Some(Obstacle::AppendOnlyFile);
+    }
+
+    let restarts = commands.contains("restart") || commands.contains("delete pod");
+    let avoids_save = AVOIDS_SAVE.iter().any(|words| commands.contains(words));
+    (saves && restarts && !avoids_save).then_some(Obstacle::SaveAtShutdown)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case("cp a.rdb r:/data; rollout restart", true, Some(Obstacle::AppendOnlyFile))]
+    #[case("cp a.rdb r:/data; rollout restart", false, Some(Obstacle::SaveAtShutdown))]
+    #[case("cp a.rdb r:/data; config set appendonly no; rollout restart", true, None)]
+    #[case("cp a.rdb r:/data; shutdown nosave; rollout restart", false, None)]
+    #[case("cp a.rdb r:/data", false, None)]
+    #[case("redis-cli --pipe < keys; rollout restart", true, None)]
+    fn a_procedure_is_blamed_only_for_what_it_does_not_deal_with(
+        #[case] commands: &str,
+        #[case] is_append_only: bool,
+        #[case] expected: Option<Obstacle>,
+    ) {
+        assert_eq!(obstacle(commands, is_append_only, true), expected);
+    }
+}

@@ -1,0 +1,63 @@
+//! Each problem has a title that says what is wrong, and its details need no second run.
+
+use super::{Repository, definitions::shop};
+use std::{fmt::Write as _, fs};
+
+/// Steps that fail, each with its title.
+const KINDS: [(&str, &str); 11] = [
+    ("Then the setting \"hz\" of Redis is \"20\"", "hz is \"10\", expected \"20\""),
+    ("When \"SET a 1\" is sent to Redis\nThen the answer is an error", "`SET a 1` succeeds, expected an error"),
+    ("When \"ECHO tea\" is sent to Redis\nThen the answer is \"milk\"", "The answer to `ECHO tea` is tea, expected \"milk\""),
+    ("When \"EVAL \\\"return redis.error_reply('NOTEA left')\\\" 0\" is sent to Redis\nThen the answer is a success", "fails with NOTEA"),
+    ("When \"INFO\" is sent to Redis\nThen the field \"role\" of the answer is \"slave\"", "role in the answer to `INFO` is master"),
+    ("Then the log of Redis contains \"open for tea\"", "lacks \"open for tea\""),
+    ("When the command \"ls /no/such/folder\" is run in Redis\nThen the answer is a success", "exits with "),
+    ("Then the field \"/resources/limits/cpu\" of the Redis container is 2", "limits.cpu of "),
+    ("Then the file \"docs/runbook.md\" is present", "The file is missing"),
+    ("Then Redis has 3 replicas", "Redis has 1 replicas, expected 3"),
+    ("When the document's commands are run\n\"\"\"\necho MOVED elsewhere; exit 1\n\"\"\"\nThen Redis has 1 replica", "fails (exit code 1)"),
+];
+
+#[test]
+fn each_kind_of_failure_has_a_title_and_the_evidence_has_the_whole_report() {
+    let mut feature = "Feature: Shop\n".to_owned();
+    for (number, (steps, _)) in KINDS.iter().enumerate() {
+        let _ = writeln!(feature, "@SHOP-{number}\nRule: Tea is served\nScenario: a cup\nGiven Redis runs\n{steps}");
+    }
+    let repository = shop("");
+    repository.write(&[("features/shop.feature", &feature)]);
+    let answer = repository.run("verify shop --jobs 3 --report json=report.json");
+    answer.is(1, &["All details are in .redis-conformance/evidence/", "/report.html"]);
+
+    let read = |name: &str| fs::read_to_string(repository.root().join(name)).expect("a report");
+    let report: serde_json::Value = serde_json::from_str(&read("report.json")).expect("JSON");
+    let problems = report["problems"].as_array().expect("problems");
+    for (number, (_, expected)) in KINDS.iter().enumerate() {
+        let problem = problems.iter().find(|problem| problem["guarantees"][0] == format!("SHOP-{number}")).expect("a problem");
+        assert!(problem["title"].as_str().is_some_and(|title| title.contains(expected)), "{expected}: {problems:#?}");
+    }
+
+    assert!(!answer.stdout.contains("MOVED elsewhere"), "the last problem has only a line: {}", answer.stdout);
+    for name in ["report.txt", "report.html"] {
+        assert!(read(&format!(".redis-conformance/evidence/latest/{name}")).contains("(exit code 1): MOVED elsewhere"), "{name}");
+    }
+}
+
+#[test]
+fn a_run_without_a_problem_leaves_no_report() {
+    let repository = shop("Given the manifests\nThen the pod is called redis");
+    let answer = repository.run("verify shop");
+    assert!(!answer.output.contains("report.txt"), "{}", answer.output);
+    assert!(!repository.root().join(".redis-conformance/evidence/latest/report.txt").exists());
+}
+
+#[rstest::rstest]
+#[case("mail-worker", "REDIS_URL", 1)]
+#[case("mail", "CELERY_BROKER_URL", 1)]
+#[case("web", "CACHE_URL", 0)]
+fn workers_that_did_not_run_are_mentioned_once(#[case] name: &str, #[case] variable: &str, #[case] mentions: usize) {
+    let application = format!("{name}: {{image: example.org/shop:1, environment: {{{variable}: 'redis://redis:6379'}}}}");
+    let compose = format!("services:\n  redis: {{image: 'redis:7', restart: always}}\n  {application}\n");
+    let answer = Repository::of(&[("compose.yaml", &compose)]).run("verify . --event container-killed");
+    assert_eq!(answer.output.matches("--run-applications").count(), mentions, "{}", answer.output);
+}
