@@ -19,6 +19,10 @@ impl Problem {
         Self { exit: Exit::Interrupted, error: anyhow::anyhow!("interrupted") }
     }
 
+    pub(crate) fn is_interrupt(&self) -> bool {
+        self.exit == Exit::Interrupted
+    }
+
     pub(crate) fn describe(&self) -> String {
         format!("error: {}", self.causes())
     }

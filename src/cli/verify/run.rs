@@ -167,7 +167,20 @@ impl<'a> Verification<'a> {
                 session.announce(demand);
             }
             self.send_to_test_program(tests, index, &cases[index], result, shard.as_ref());
+            self.send_to_gate(&cases[index], result);
         })
+    }
+
+    /// Lets `gate` see a regression before the other scenarios have ended. One that runs for each Redis has only a part of its results.
+    fn send_to_gate(&self, case: &Case, result: &ScenarioResult) {
+        let is_asked = matches!(&self.settings.flags.request, Some(Request::Compare(comparison)) if comparison.scenarios.is_some());
+        if !is_asked || case.redis.is_some() || self.session.cancel.is_cancelled() {
+            return;
+        }
+        if let Err(error) = Message::Scenario(Box::new(result.clone())).send() {
+            print_error(&format!("error: the gate takes no more results: {error}"));
+            self.session.cancel.cancel();
+        }
     }
 
     fn send_to_test_program(&self, tests: &mut Plan, index: usize, case: &Case, result: &ScenarioResult, shard: Option<&ShardScope>) {

@@ -40,10 +40,17 @@ impl Job {
         }
     }
 
-    /// The guarantees that it has a scenario of.
-    pub(super) fn guarantees(&self, set: &Set) -> BTreeSet<String> {
-        let is_its = |case: &Case| self.scenarios.as_ref().is_some_and(|all| all.contains(&case.scenario.fingerprint()));
-        set.cases().into_iter().filter(is_its).map(|case| case.guarantee).collect()
+    /// How many events it runs on one version of one Redis.
+    pub(super) fn event_count(&self, is_single: bool) -> usize {
+        let choices = if self.events.is_empty() { &[Choice::Default] } else { &self.events[..] };
+        let mut events = Event::ALL.to_vec();
+        events.retain(|event| *event != Event::Upgrade && choices.iter().any(|choice| choice.includes(*event)));
+        events.retain(|event| !is_single || !event.spec().needs.has_several_pods());
+        events.len()
+    }
+
+    pub(super) fn has(&self, case: &Case) -> bool {
+        self.scenarios.as_ref().is_some_and(|all| all.contains(&case.scenario.fingerprint()))
     }
 }
 

@@ -1,10 +1,12 @@
 //! Runs the manifests as they were before a change and as they are after it, and reports what got worse.
 
 mod applications;
+mod budget;
 mod charts;
 mod configs;
 mod diff;
 mod digest;
+mod early;
 mod forms;
 mod gaps;
 mod inputs;
@@ -173,7 +175,7 @@ fn test(
     let sets: Vec<Set> = sets.into_iter().filter(Set::differs).collect();
     unused.report(&versions, changed, &sets, changes);
 
-    let runs = tried::Runs::new(&versions, &configs, asked, &sets);
+    let runs = tried::Runs::new(&versions, &configs, asked);
     let ended = runtime.block_on(Box::pin(schedule::test(&runs, &sets, cancel, changes)));
     runs.cache.save();
 

@@ -1,9 +1,11 @@
 //! Runs the jobs of the sets that differ, cheapest first, until all have ended or the answer is known.
 
 use super::{
+    early::EarlyResults,
     jobs::{Job, JobKind},
     judge::Judge,
     races,
+    rules::is_result_of,
     set::Set,
     sharing,
     tried::{JobRun, Runs, Tried},
@@ -11,13 +13,14 @@ use super::{
 use crate::{
     scenario::{problem::Problem, selection::Choice},
     verdicts::{
-        Exit,
+        ScenarioResult,
         change::{Changes, NotRun, Turn},
         id_order,
     },
 };
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use std::collections::{BTreeMap, BTreeSet};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_util::sync::CancellationToken;
 
 /// Adds to `changes` what the change does to these sets. After an error or an interrupt, that is what the finished jobs show.
@@ -57,8 +60,19 @@ struct SetProgress<'s> {
     set: &'s Set,
     open: Vec<Job>,
     done: BTreeMap<JobKind, Tried>,
+    /// What the open jobs have shown so far.
+    early: BTreeMap<JobKind, EarlyResults>,
     /// The index of the set whose results it waits for, or has taken.
     leader: Option<usize>,
+}
+
+/// The result of a scenario whose job still runs.
+struct EarlyResult {
+    /// The index of its set.
+    index: usize,
+    kind: JobKind,
+    side: usize,
+    result: ScenarioResult,
 }
 
 impl SetProgress<'_> {
@@ -72,11 +86,34 @@ impl SetProgress<'_> {
         if self.open.iter().all(|job| job.kind != JobKind::Events) {
             self.done.values().for_each(|more| tried.extend(more));
         }
+        self.early.values().for_each(|early| tried.extend(&early.regressions(self.set)));
         tried
     }
 
+    fn finish(&mut self, kind: JobKind, tried: Tried) {
+        self.open.retain(|job| job.kind != kind);
+        self.early.remove(&kind);
+        self.done.insert(kind, tried);
+    }
+
+    /// Returns whether this result completes a regression.
+    fn add_early(&mut self, early: EarlyResult) -> bool {
+        if self.done.contains_key(&early.kind) {
+            return false;
+        }
+        let results = self.early.entry(early.kind).or_default();
+        results.add(early.side, early.result);
+        !results.regressions(self.set).results[1].scenarios.is_empty()
+    }
+
     fn not_run(&self) -> NotRun {
-        let guarantees: BTreeSet<String> = self.open.iter().flat_map(|job| job.guarantees(self.set)).collect();
+        let mut cases = self.set.cases();
+        cases.retain(|case| self.open.iter().any(|job| job.has(case)));
+        for early in self.early.values() {
+            let ended = early.regressions(self.set).results.into_iter().flat_map(|results| results.scenarios);
+            ended.for_each(|result| cases.retain(|case| !is_result_of(&result, &case.guarantee, &case.scenario)));
+        }
+        let guarantees: BTreeSet<String> = cases.into_iter().map(|case| case.guarantee).collect();
         let mut guarantees = Vec::from_iter(guarantees);
         guarantees.sort_by_cached_key(|id| id_order(id));
 
@@ -101,7 +138,8 @@ impl<'s> Schedule<'s> {
         }
 
         let leaders = sharing::leaders(&sets, runs.configs);
-        let progress = |(set, leader)| SetProgress { set, open: Job::all_of(set, runs.asked), done: BTreeMap::new(), leader };
+        let progress =
+            |(set, leader)| SetProgress { set, open: Job::all_of(set, runs.asked), done: BTreeMap::new(), early: BTreeMap::new(), leader };
         let sets = sets.into_iter().zip(leaders).map(progress).collect();
         Self { runs, judge, sets, has_checked_files: false, announced: BTreeSet::new() }
     }
@@ -110,28 +148,37 @@ impl<'s> Schedule<'s> {
     async fn run_round(&mut self, cancel: &CancellationToken) -> Result<(), Problem> {
         let stop = cancel.child_token();
         let jobs = self.next_jobs();
+        let (sender, mut early_results) = unbounded_channel();
         let mut running = FuturesUnordered::new();
         for (index, job) in &jobs {
-            let run = JobRun { runs: self.runs, set: self.sets[*index].set, job, stop: &stop, is_repeat: false };
-            running.push(async move { (*index, job.kind, run.run().await) });
+            // An interrupted job starts from its beginning.
+            self.sets[*index].early.remove(&job.kind);
+            running.push(run_job(self.runs, (*index, self.sets[*index].set), job, &stop, &sender));
         }
 
         // Every run is awaited, so that it can clean up.
         let mut failure = None;
-        while let Some((index, kind, result)) = running.next().await {
-            match result {
-                Ok(tried) => {
-                    self.sets[index].open.retain(|job| job.kind != kind);
-                    self.sets[index].done.insert(kind, tried);
-                    if self.announce_regressions(index) && self.runs.asked.fail_fast {
-                        stop.cancel();
+        while !running.is_empty() {
+            let changed_set = tokio::select! {
+                Some(early) = early_results.recv() => {
+                    let index = early.index;
+                    if self.sets[index].add_early(early) { Some(index) } else { None }
+                }
+                Some((index, kind, result)) = running.next() => match result {
+                    Ok(tried) => {
+                        self.sets[index].finish(kind, tried);
+                        Some(index)
                     }
-                }
-                Err(problem) if problem.exit == Exit::Interrupted && stop.is_cancelled() => {}
-                Err(problem) => {
-                    failure.get_or_insert(problem);
-                    stop.cancel();
-                }
+                    Err(problem) if problem.is_interrupt() && stop.is_cancelled() => None,
+                    Err(problem) => {
+                        failure.get_or_insert(problem);
+                        stop.cancel();
+                        None
+                    }
+                },
+            };
+            if changed_set.is_some_and(|index| self.announce_regressions(index)) && self.runs.asked.fail_fast {
+                stop.cancel();
             }
         }
         self.share_results();
@@ -160,7 +207,7 @@ impl<'s> Schedule<'s> {
         let changes = self.judge.alone(progress.set, &progress.tried());
         let mut news = Vec::new();
         for change in changes.turned(&[Turn::Worse]) {
-            let name = if change.is_of_guarantee() { &change.subject } else { &change.what };
+            let name = change.short_name();
             if self.announced.insert(format!("{index} {name}")) {
                 news.push(changes.worded(&change.system, name));
             }
@@ -212,4 +259,20 @@ impl<'s> Schedule<'s> {
         self.judge.accept(changes);
         results
     }
+}
+
+/// Gives the result with the index of the set and the kind of the job.
+async fn run_job(
+    runs: &Runs<'_>,
+    (index, set): (usize, &Set),
+    job: &Job,
+    stop: &CancellationToken,
+    early_results: &UnboundedSender<EarlyResult>,
+) -> (usize, JobKind, Result<Tried, Problem>) {
+    let on_scenario = |side, result| {
+        if early_results.send(EarlyResult { index, kind: job.kind, side, result }).is_err() {
+            tracing::debug!("the round has ended before its job");
+        }
+    };
+    (index, job.kind, JobRun { runs, set, job, stop, is_repeat: false, on_scenario: &on_scenario }.run().await)
 }

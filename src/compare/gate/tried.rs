@@ -1,21 +1,16 @@
 //! Runs `verify` for one job in both versions of the files, unless the same was run before.
 
 use super::{
-    digest::digest,
-    jobs::{Job, JobKind},
-    past::VerdictCache,
-    request::Request,
-    set::Set,
-    state::State,
-    uses::Uses,
+    budget::PodBudget, digest::digest, jobs::Job, past::VerdictCache, request::Request, set::Set, state::State, uses::Uses,
     version::Version,
 };
 use crate::{
     config_file::Config,
     manifest::normal,
     scenario::{
+        case::{PODS_OF_AN_EVENT, order},
         problem::Problem,
-        protocol::{self, Call, Comparison, Results},
+        protocol::{self, Call, Comparison, Message, Results},
         selection::{Choice, Selection},
     },
     verdicts::{Exit, ScenarioResult, is_generic, survival::Event},
@@ -23,11 +18,7 @@ use crate::{
 use anyhow::Context as _;
 use serde_json::Value;
 use std::{fs, hash::Hash};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-
-/// A slot stands for so many of the pods of `--jobs`.
-const PODS_PER_SLOT: usize = 3;
 
 /// What all runs of a comparison share.
 pub(super) struct Runs<'r> {
@@ -35,18 +26,16 @@ pub(super) struct Runs<'r> {
     pub(super) configs: &'r [Config; 2],
     pub(super) asked: &'r Request<'r>,
     pub(super) cache: VerdictCache,
-    /// Limits the runs at once. They start in the order in which they ask.
-    slots: Semaphore,
-    slot_count: usize,
-    has_several_deployments: bool,
+    budget: PodBudget,
 }
 
-/// How much of the machine a run takes.
+/// What a run would start at once if it had the machine for itself.
 #[derive(Clone, Copy)]
-struct MachineShare {
-    slots: usize,
-    /// As `--jobs`; `None` leaves it to the user or the target.
-    pods: Option<usize>,
+struct Load {
+    /// Redis and Sentinel pods.
+    pods: usize,
+    /// So many of them count as one in its `--jobs`.
+    pods_per_job: usize,
 }
 
 /// One job on its way.
@@ -58,6 +47,8 @@ pub(super) struct JobRun<'r> {
     pub(super) stop: &'r CancellationToken,
     /// No cached verdict is used.
     pub(super) is_repeat: bool,
+    /// Takes the side and the result of each scenario that ends before the job does.
+    pub(super) on_scenario: &'r dyn Fn(usize, ScenarioResult),
 }
 
 /// What is asked of a run beside the manifests.
@@ -91,19 +82,10 @@ impl Tried {
 }
 
 impl<'r> Runs<'r> {
-    pub(super) fn new(versions: &'r [Version; 2], configs: &'r [Config; 2], asked: &'r Request<'r>, sets: &[Set]) -> Self {
+    pub(super) fn new(versions: &'r [Version; 2], configs: &'r [Config; 2], asked: &'r Request<'r>) -> Self {
         // A cluster or a namespace is for one run at a time.
-        let slot_count = if asked.what.is_local { (asked.jobs / PODS_PER_SLOT).max(1) } else { 1 };
-        let has_several_deployments = sets.iter().filter(|set| set.rules.is_none()).count() > 1;
-        Self {
-            versions,
-            configs,
-            asked,
-            cache: VerdictCache::default(),
-            slots: Semaphore::new(slot_count),
-            slot_count,
-            has_several_deployments,
-        }
+        let budget = PodBudget::new(if asked.what.is_local { asked.jobs } else { 1 });
+        Self { versions, configs, asked, cache: VerdictCache::default(), budget }
     }
 }
 
@@ -113,7 +95,7 @@ impl JobRun<'_> {
     pub(super) async fn run(self) -> Result<Tried, Problem> {
         let [base, change] = self.runs.versions;
         let results = match futures::join!(self.verdict(base), self.verdict(change), self.upgrade()) {
-            (Err(problem), ..) | (_, Err(problem), _) | (.., Err(problem)) if problem.exit != Exit::Interrupted => return Err(problem),
+            (Err(problem), ..) | (_, Err(problem), _) | (.., Err(problem)) if !problem.is_interrupt() => return Err(problem),
             (before, after, upgrade) => [before?, after?, upgrade?],
         };
         let replaced = self.replaced(&results[0]).await?;
@@ -128,6 +110,7 @@ impl JobRun<'_> {
         let options = self.options_with_events(version);
         let key = self.key(version.side, (&state.name, &state.places), &options);
         if let Some(known) = self.cached(&key) {
+            known.scenarios.iter().for_each(|result| (self.on_scenario)(version.side, result.clone()));
             return Ok(known);
         }
 
@@ -138,7 +121,14 @@ impl JobRun<'_> {
         } else {
             (vec![state.name.clone()], Vec::new())
         };
-        let mut results = self.verify(version, &names, &options, &arguments, self.share(state)).await?;
+        let on_result = |message| {
+            if let Message::Scenario(result) = message
+                && is_of(state, &result)
+            {
+                (self.on_scenario)(version.side, *result);
+            }
+        };
+        let mut results = self.verify(version, &names, &options, &arguments, self.load(state).await, on_result).await?;
 
         results.scenarios.retain(|scenario| is_of(state, scenario));
         for scenario in &mut results.scenarios {
@@ -167,7 +157,7 @@ impl JobRun<'_> {
         let mut options = self.options_with_events(change);
         options.comparison.scenarios = Some(scenarios);
         options.comparison.features.insert(new.name.clone(), features);
-        let results = self.verify(change, std::slice::from_ref(&new.name), &options, &[], self.share(new)).await?;
+        let results = self.verify(change, std::slice::from_ref(&new.name), &options, &[], self.load(old).await, drop).await?;
 
         let has_replaced = |run: &Results| run.scenarios.iter().any(|result| rules.is_of_replaced(result));
         if has_replaced(before) && !has_replaced(&results) {
@@ -204,8 +194,8 @@ impl JobRun<'_> {
         fs::write(&file, old.running.to_yaml()?).context("the old manifests cannot be written")?;
         let from = ["--from".to_owned(), file.display().to_string()];
         let paths: Vec<String> = new.paths.iter().map(|path| version.as_path(path)).collect();
-        let share = MachineShare { slots: 1, pods: None };
-        let report = self.verify(version, &paths, &options, &[&new.arguments()[..], &from].concat(), share).await?;
+        let load = load_of_events(new, 1).await;
+        let report = self.verify(version, &paths, &options, &[&new.arguments()[..], &from].concat(), load, drop).await?;
 
         let mut report = serde_json::json!(report);
         name_the_base(&mut report, &from[1]);
@@ -221,24 +211,16 @@ impl JobRun<'_> {
         !self.job.events.is_empty() && self.job.events.iter().all(|choice| *choice == Choice::One(Event::Upgrade))
     }
 
-    /// The share of the run of one version.
-    fn share(&self, state: &State) -> MachineShare {
-        let is_single = state.is_single(None);
-        let half = self.runs.slot_count / 2;
-        let count = self.job.scenarios.as_ref().map_or(usize::MAX, std::collections::BTreeSet::len);
-        let slots = match self.job.kind {
-            JobKind::FileChecks | JobKind::SharedScenarios => 1,
-            JobKind::Events if is_single => 1,
-            // Both versions and the upgrade fit side by side.
-            JobKind::Events => (self.runs.slot_count / 3).max(2),
-            JobKind::Scenarios | JobKind::LongScenarios | JobKind::CapacityEvents => half.min(count),
-        };
+    /// The load of the run of one version.
+    async fn load(&self, state: &State) -> Load {
+        if self.job.scenarios.is_none() {
+            return load_of_events(state, self.job.event_count(state.is_single(None))).await;
+        }
 
-        // Sentinels and probes use the processors even while a scenario waits, so more sets at once only make each slower.
-        let starts_several_sets = !is_single && slots > 1;
-        let has_neighbours = self.runs.has_several_deployments && slots < self.runs.slot_count;
-        let pods = if starts_several_sets && has_neighbours { Some(slots * PODS_PER_SLOT) } else { None };
-        MachineShare { slots, pods }
+        let mut cases = state.cases();
+        cases.retain(|case| self.job.has(case));
+        let pods = order(&cases).await.into_iter().map(|(_, weight)| weight.max(1)).sum();
+        Load { pods, pods_per_job: 1 }
     }
 
     fn what(&self, version: &Version) -> Selection {
@@ -286,10 +268,10 @@ impl JobRun<'_> {
         names: &[String],
         options: &Options,
         files: &[String],
-        share: MachineShare,
+        load: Load,
+        on_result: impl FnMut(Message),
     ) -> Result<Results, Problem> {
-        let slots = u32::try_from(share.slots.clamp(1, self.runs.slot_count)).context("--jobs is too large")?;
-        let _permit = self.runs.slots.acquire_many(slots).await.context("no run can start")?;
+        let share = self.runs.budget.take(load.pods).await?;
         if self.stop.is_cancelled() {
             return Err(Problem::interrupted());
         }
@@ -297,10 +279,8 @@ impl JobRun<'_> {
         // A comparison must not depend on timing, so the limits of the config file are left out.
         let what = self.what(version);
         let own = ["--evidence", &what.evidence.display().to_string(), "--no-config-limits", "--"].map(str::to_owned);
-        let jobs = match share.pods.or(what.jobs.map(usize::from)) {
-            Some(pods) => vec![format!("--jobs={pods}")],
-            None => Vec::new(),
-        };
+        let jobs = if what.is_local { Some((share.pods / load.pods_per_job).max(1)) } else { what.jobs.map(usize::from) };
+        let jobs = Vec::from_iter(jobs.map(|jobs| format!("--jobs={jobs}")));
         let call = Call {
             request: protocol::Request::Compare(options.comparison.clone()),
             arguments: &[&options.flags[..], files, &jobs, &own, names].concat(),
@@ -308,7 +288,7 @@ impl JobRun<'_> {
             trust: &what.trust,
             shows_log: false,
         };
-        let ended = call.run_until(self.stop, |_, _| {}).await?;
+        let ended = call.run_until(self.stop, on_result).await?;
         let mut results = match ended.results {
             Some((results, _)) if !results.interrupted => results,
             None if !self.stop.is_cancelled() && ended.exit != Some(Exit::Interrupted) => {
@@ -326,6 +306,13 @@ impl JobRun<'_> {
         results.scenarios.retain(|scenario| !is_untested(scenario));
         Ok(results)
     }
+}
+
+async fn load_of_events(state: &State, events: usize) -> Load {
+    let pods = state.rendered.subject.weight().await;
+    // `verify` counts the pods of a set as fewer, but their Sentinels and probes use the processors even while an event waits.
+    let pods_per_job = if state.is_single(None) { 1 } else { pods.min(PODS_OF_AN_EVENT) };
+    Load { pods: pods * events, pods_per_job }
 }
 
 /// A Redis that the change does not touch decides nothing, even if it ran.

@@ -26,7 +26,7 @@ use async_trait::async_trait;
 pub(crate) use demand::Demand;
 pub(crate) use estimate::expected_time;
 pub use sharing::{DISRUPTIVE, Places, SHARED, order};
-pub(crate) use sharing::{WAITS, order_on};
+pub(crate) use sharing::{PODS_OF_AN_EVENT, WAITS, order_on};
 pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
 pub(crate) use subject::{Crash, FirstStart, OldManifests, Parts};

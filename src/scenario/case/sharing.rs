@@ -25,7 +25,7 @@ pub const SHARED: &str = "shared";
 /// The tag of scenarios that spend their time waiting for what fields and defaults impose: they take no work from others, and begin beside them.
 pub(crate) const WAITS: &str = "waits";
 /// So many pods of an event count as one: without applications and exporters, they mostly wait for their probes.
-pub(super) const PODS_OF_AN_EVENT: usize = 3;
+pub(crate) const PODS_OF_AN_EVENT: usize = 3;
 
 impl Case {
     /// What its scenario may do, as its tags and its steps say.

@@ -53,19 +53,24 @@ pub(crate) struct Ended {
 
 impl Call<'_> {
     /// Runs it to its end, and passes on the outcome of each test as it comes. Dropping the future kills the child.
-    pub(crate) async fn run(self, on_test: impl FnMut(String, TestOutcome)) -> anyhow::Result<Ended> {
-        self.run_until(&CancellationToken::new(), on_test).await
+    pub(crate) async fn run(self, mut on_test: impl FnMut(String, TestOutcome)) -> anyhow::Result<Ended> {
+        let on_result = |message| {
+            if let Message::Test { name, outcome } = message {
+                on_test(name, outcome);
+            }
+        };
+        self.run_until(&CancellationToken::new(), on_result).await
     }
 
-    /// The same. At `stop` the child is interrupted, and cleans up before this returns.
-    pub(crate) async fn run_until(self, stop: &CancellationToken, on_test: impl FnMut(String, TestOutcome)) -> anyhow::Result<Ended> {
+    /// Passes on each [`Message::Test`] and [`Message::Scenario`]. At `stop` the child is interrupted, and cleans up before this returns.
+    pub(crate) async fn run_until(self, stop: &CancellationToken, on_result: impl FnMut(Message)) -> anyhow::Result<Ended> {
         let mut command = Command::new(env::current_exe().context("this program cannot be started again")?);
         command.arg0(PROGRAM).arg("verify").arg(self.request.argument().context("the request cannot be written")?).args(self.arguments);
         if let Some(environment) = self.trust.environment() {
             command.env_clear().envs(environment);
         }
         command.current_dir(self.folder);
-        converse(command, self.shows_log, stop, on_test).await
+        converse(command, self.shows_log, stop, on_result).await
     }
 }
 
@@ -73,13 +78,13 @@ async fn converse(
     mut command: Command,
     shows_log: bool,
     stop: &CancellationToken,
-    mut on_test: impl FnMut(String, TestOutcome),
+    mut on_result: impl FnMut(Message),
 ) -> anyhow::Result<Ended> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().context("this program cannot be started again")?;
     let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).context("verify has no output")?;
     let (mut ended, mut log) = (Ended::default(), Vec::new());
-    let reply = each_line(stdout, |line| ended.receive(line, shows_log, &mut on_test));
+    let reply = each_line(stdout, |line| ended.receive(line, shows_log, &mut on_result));
     let progress = each_line(stderr, |line| {
         if shows_log {
             show(&line);
@@ -122,10 +127,10 @@ fn show(line: &str) {
 }
 
 impl Ended {
-    fn receive(&mut self, line: String, shows_log: bool, on_test: &mut impl FnMut(String, TestOutcome)) -> anyhow::Result<()> {
+    fn receive(&mut self, line: String, shows_log: bool, on_result: &mut impl FnMut(Message)) -> anyhow::Result<()> {
         match decode(&line) {
             Ok(Message::Waiting(text)) => show(&text),
-            Ok(Message::Test { name, outcome }) => on_test(name, outcome),
+            Ok(message @ (Message::Test { .. } | Message::Scenario(_))) => on_result(message),
             Ok(Message::Report(text)) => self.report = Some(text),
             Ok(Message::Finished { results, reason }) => self.results = Some((results, reason)),
             // Later errors follow from the first.
@@ -160,10 +165,10 @@ mod tests {
     use super::*;
 
     /// A child that prints these lines and exits with 3.
-    async fn printing(stdout: &[String], stderr: &str) -> (anyhow::Result<Ended>, Vec<String>) {
+    async fn printing(stdout: &[String], stderr: &str) -> (anyhow::Result<Ended>, Vec<Message>) {
         let (mut command, mut tests) = (Command::new("sh"), Vec::new());
         command.args(["-c", r#"printf '%s\n' "$@"; echo "$0" >&2; exit 3"#, stderr]).args(stdout);
-        (converse(command, false, &CancellationToken::new(), |name, _| tests.push(name)).await, tests)
+        (converse(command, false, &CancellationToken::new(), |message| tests.push(message)).await, tests)
     }
 
     #[tokio::test]
@@ -174,7 +179,7 @@ mod tests {
         let (ended, tests) = printing(&lines, "error: of a pod").await;
         let ended = ended.unwrap();
         assert_eq!((ended.exit, ended.failure().as_str()), (Some(Exit::Unusable), "no disk\n  because: full"));
-        assert_eq!(tests, ["a"]);
+        assert!(matches!(&tests[..], [Message::Test { name, .. }] if name == "a"), "{tests:?}");
     }
 
     #[tokio::test]

@@ -15,6 +15,8 @@ pub(crate) enum Message {
     Waiting(String),
     /// All scenarios of a test have ended.
     Test { name: String, outcome: TestOutcome },
+    /// A scenario of a comparison has ended. The results at the end may add that another fault blocked it.
+    Scenario(Box<ScenarioResult>),
     /// The report, in the format of `--format`.
     Report(String),
     /// What a comparison came to, and why the run has its exit code.

@@ -1,7 +1,7 @@
 //! Compares guarantees scenario by scenario. The worst scenario decides for its guarantee.
 
 use super::{Change, Changes, Found, Turn};
-use crate::verdicts::{BLOCKED, Outcome, Reported, ScenarioResult, Standing, Verdict, finding::Finding, without_names};
+use crate::verdicts::{BLOCKED, Outcome, Qualifier, Reported, ScenarioResult, Standing, Verdict, finding::Finding, without_names};
 use std::collections::BTreeSet;
 
 /// The results of one system. A scenario has the same guarantee, feature and name in all of them.
@@ -24,6 +24,11 @@ struct Judged<'v> {
 impl Change {
     pub(crate) fn is_of_guarantee(&self) -> bool {
         matches!(self.after.or(self.before), Some(Found::Standing(_)))
+    }
+
+    /// The id of its guarantee, or its event.
+    pub(crate) fn short_name(&self) -> &str {
+        if self.is_of_guarantee() { &self.subject } else { &self.what }
     }
 }
 
@@ -64,6 +69,11 @@ impl Changes {
             }
         }
         self.changes.push(change);
+
+        let limits = runs.new_qualifiers(id);
+        if !limits.is_empty() {
+            self.leave_out(format!("{id} in {system} proved less after the change: {}", Vec::from_iter(limits).join("; ")));
+        }
     }
 }
 
@@ -93,6 +103,18 @@ impl<'v> GuaranteeRuns<'v> {
         if let Some((result, _)) = self.after.bypassed_fault().filter(|(result, _)| result.guarantee == id) {
             let was_bad = self.before.bypassed_fault().is_some() || standing(self.before, id) == Some(Standing::Violated);
             all.push(Judged { turn: if was_bad { Turn::AsBad } else { self.turn_of_new_failure(id) }, result, is_replaced: false });
+        }
+        all
+    }
+
+    /// What limits the ticks of a guarantee only after the change, such as `nothing restarted`.
+    fn new_qualifiers(&self, id: &str) -> BTreeSet<String> {
+        let mut all = BTreeSet::new();
+        // The limits of a second attempt come from the machine.
+        for new in scenarios(self.after, id).into_iter().filter(|new| new.outcome == Outcome::Passed && new.retried.is_none()) {
+            let Some(old) = counterpart(self.before, new).filter(|old| old.outcome == Outcome::Passed) else { continue };
+            let known: Vec<String> = old.qualifiers.iter().map(|qualifier| without_names(&qualifier.summary())).collect();
+            all.extend(new.qualifiers.iter().map(Qualifier::summary).filter(|summary| !known.contains(&without_names(summary))));
         }
         all
     }

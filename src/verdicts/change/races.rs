@@ -5,6 +5,7 @@ use crate::{
     survival::{Event, Fate},
     verdicts::rule_ids,
 };
+use std::collections::BTreeSet;
 
 impl Changes {
     /// The worse results of a system that timing may have decided. `is_single` says whether a subject has only one pod.
@@ -20,18 +21,33 @@ impl Changes {
         worse.filter(|(_, change)| may_race(change)).map(|(index, _)| index).collect()
     }
 
-    /// Withdraws those of the `results` that are not worse in a new run of both versions.
-    pub(crate) fn confirm(&mut self, results: &[usize], again: &Self) {
-        for index in results {
-            let Change { system, subject, what, .. } = &self.changes[*index];
-            let repeated = again.changes.iter().filter(|other| (&other.subject, &other.what) == (subject, what));
-            let (turn, why) = match repeated.map(|other| other.turn).min() {
-                Some(Turn::Worse) => continue,
-                None | Some(Turn::Unknown | Turn::Gone) => (Turn::Unknown, "could not be repeated; run gate again"),
-                Some(_) => (Turn::AsBad, "not in the next, so a race decides it; `verify --repeat 10` shows how often"),
-            };
-            self.remarks.push(self.worded(system, &format!("{subject} in {system}: {what} was worse in one run and {why}")));
-            self.changes[*index].turn = turn;
+    /// How the same guarantee or event turned out here; the worst if it ran several times.
+    pub(crate) fn turn_of(&self, change: &Change) -> Option<Turn> {
+        let same = self.changes.iter().filter(|other| other.subject == change.subject && other.what == change.what);
+        same.map(|other| other.turn).min()
+    }
+
+    /// Names the possible races with these indices, which stay worse because another regression has decided the exit code.
+    pub(crate) fn add_unrepeated(&mut self, indices: impl Iterator<Item = usize>) {
+        let changes = indices.map(|index| &self.changes[index]);
+        let names: BTreeSet<String> = changes.map(|change| self.worded(&change.system, change.short_name())).collect();
+        if !names.is_empty() {
+            self.remarks
+                .push(format!("worse in one run and not repeated, so a race may be the cause: {}", Vec::from_iter(names).join(", ")));
         }
+    }
+
+    /// Withdraws the result with this index, unless it is worse in a new run of both versions too.
+    pub(crate) fn confirm(&mut self, index: usize, again: &Self) {
+        let change = &self.changes[index];
+        let (turn, why) = match again.turn_of(change) {
+            Some(Turn::Worse) => return,
+            None | Some(Turn::Unknown | Turn::Gone) => (Turn::Unknown, "could not be repeated; run gate again"),
+            Some(_) => (Turn::AsBad, "not in the next, so a race decides it; `verify --repeat 10` shows how often"),
+        };
+
+        let Change { system, subject, what, .. } = change;
+        self.remarks.push(self.worded(system, &format!("{subject} in {system}: {what} was worse in one run and {why}")));
+        self.changes[index].turn = turn;
     }
 }

@@ -223,7 +223,8 @@ fn a_possible_race_blocks_only_if_it_repeats(#[case] before: Fate, #[case] after
     let of = |fate| fates("StatefulSet shop/redis", &[(Event::PodDeleted, fate)]);
     let mut changes = compared(&of(Fate::Keeps), &of(Fate::Loses));
     assert!(changes.possible_races("k8s", |_| true).is_empty());
-    changes.confirm(&changes.possible_races("k8s", |_| false), &compared(&of(before), &of(after)));
+    assert_eq!(changes.possible_races("k8s", |_| false), [0]);
+    changes.confirm(0, &compared(&of(before), &of(after)));
     assert_eq!((changes.exit(false).exit, changes.remarks.is_empty()), (exit, exit == Exit::Violated));
 }
 

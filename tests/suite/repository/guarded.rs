@@ -241,6 +241,38 @@ fn fail_fast_ends_at_the_first_regression(#[case] more: &str, #[case] words: &[&
 }
 
 #[test]
+fn fail_fast_does_not_wait_for_the_rest_of_a_group() {
+    let unanswered = r#"append @JOB-4 'Rule: Echo' 'Scenario: it is awaited' 'Given Redis runs' \
+'When "PING" is sent to Redis' 'Then the answer is "never" within 20 minutes'"#;
+    let answer = gate(&format!("{QUICK_AND_ENDLESS}\n{unanswered}"), "redis s/900/100/", "--fail-fast --guarantee JOB-2 --guarantee JOB-4");
+    answer.is(1, &["before: JOB-2\n", "holds → VIOLATED", "scenarios of JOB-4 in depot"]);
+}
+
+#[test]
+fn one_regression_that_repeats_ends_the_search_for_races() {
+    let base = r#"redis 's/replicas: 1/replicas: 2/'; echo 'Feature: Jobs' >redis.feature
+for id in 1 2; do
+  append @JOB-$id "Rule: Scanners $id" 'Scenario: they connect' 'Given Redis runs' "Then the setting \"maxclients\" of each Redis is at least 50$id"
+done"#;
+    let answer = gate(base, "redis s/900/100/", "--guarantee JOB-1 --guarantee JOB-2");
+    answer.is(1, &["worse than before: JOB-1, JOB-2", "worse in one run and not repeated"]);
+    assert_eq!(answer.output.matches("because a race may have").count(), 1, "{}", answer.output);
+}
+
+#[rstest]
+#[case::its_pod_is_still_deleted("redis s/900/800/", false)]
+#[case::its_selector_is_stale("redis 's/tier: queue/tier: store/'", true)]
+fn a_tick_that_proves_less_is_named(#[case] change: &str, #[case] is_named: bool) {
+    let base = r#"redis 's/labels: {app: jobs/&, tier: queue/'; echo 'Feature: Jobs' >redis.feature
+append @JOB-2 'Rule: Restart' 'Scenario: it is deleted' 'Given Redis runs' 'And clients have written keys' \
+"When the document's commands are carried out" '"""' 'kubectl delete pod -l tier=queue' '"""' 'Then no acknowledged writes are lost'"#;
+    let answer = gate(base, change, "--guarantee JOB-2 --format markdown");
+    answer.passes();
+    let says_so = answer.output.contains("JOB-2 in depot proved less after the change: nothing restarted");
+    assert_eq!((says_so, answer.stdout.contains('✅')), (is_named, !is_named), "{}", answer.output);
+}
+
+#[test]
 fn an_interrupted_gate_reports_what_it_has() {
     let script = format!(
         "mkfifo ../log; redis-conformance gate --base HEAD~ {ALL_THREE} 2>../log &
