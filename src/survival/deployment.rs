@@ -204,7 +204,7 @@ impl Deployment {
             State::Unscheduled
         } else if let Some(obstacle) = obstacle(&pod.json, &id.name) {
             if obstacle.is_crash_loop() { State::Crashing(obstacle.words) } else { State::Broken(obstacle.words) }
-        } else if let Some(exit) = own.exit().filter(|_| has_ended(status) && !member.terminating) {
+        } else if let Some(exit) = own.exit().filter(|_| (has_ended(status) || own.is_left_stopped()) && !member.terminating) {
             State::Broken(format!("container {} exited with code {} and is not restarted", id.name, exit.code))
         } else if member.ip.is_empty() || !own.is_running() {
             State::Silent(match awaited {

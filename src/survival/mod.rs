@@ -10,7 +10,6 @@ pub(crate) mod injectors;
 pub(crate) mod listening;
 pub(crate) mod login;
 pub(crate) mod observation;
-pub(crate) mod own_files;
 pub(crate) mod persistence;
 pub(crate) mod result;
 pub(crate) mod run;

@@ -177,6 +177,18 @@ pub enum Kill {
     Kill,
 }
 
+/// What becomes of a container that has ended, or else after its next end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Order {
+    /// It stays stopped, without a name or an address, until the next order.
+    Stop,
+    /// It starts once, without a back-off.
+    Start,
+    /// The same, without the files that it has written outside its volumes.
+    Recreate,
+}
+
 /// What a target that is its own kubelet may leave out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Skip {
@@ -312,8 +324,8 @@ pub trait Target: Send + Sync {
     /// Sends the signal to the container's main process from its node.
     async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError>;
 
-    /// While restarts are suspended, a container that ends stays down in its pod. Afterwards it starts without a back-off.
-    async fn suspend_restarts(&self, _container: &ContainerRef, _are_suspended: bool) -> Result<(), TargetError> {
+    /// Decides whether a container starts again, in place of its restart policy. It sends no signal.
+    async fn order(&self, _container: &ContainerRef, _order: Order) -> Result<(), TargetError> {
         let reason = "a kubelet restarts every container that ends; use the target local or docker".into();
         Err(Unsupported { capability: Capability::Field("stopped containers".into()), reason }.into())
     }

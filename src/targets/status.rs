@@ -5,6 +5,9 @@ use serde::Serialize;
 use serde_json::Value;
 use std::fmt;
 
+/// The message of an exit after which the restart policy of a Compose service leaves the container stopped.
+pub(crate) const LEFT_STOPPED: &str = "its restart policy leaves it stopped";
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ContainerKind {
@@ -102,6 +105,11 @@ impl<'p> ContainerStatus<'p> {
     /// How it ended, unless it runs or waits to run again.
     pub(crate) fn exit(&self) -> Option<Exit<'p>> {
         if let ContainerState::Terminated(exit) = self.state { Some(exit) } else { None }
+    }
+
+    /// Whether it has exited by itself, and only a command starts it again.
+    pub(crate) fn is_left_stopped(&self) -> bool {
+        self.exit().is_some_and(|exit| exit.message == LEFT_STOPPED)
     }
 
     /// Whether it waits for an image that the kubelet cannot get.

@@ -31,9 +31,16 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         explanation.fix("Check the master's name. A pod that is not ready has one only with `publishNotReadyAddresses`.")
     } else if monitors_no_host(&crash.text) {
         explanation.fix("The script found no master and left the host empty. Let it default to the first Redis pod.")
+    } else if let Some(advice) = log_folder_advice(context, &crash.text) {
+        explanation.fix(advice)
     } else {
         Explanation { fix: crash_advice(&crash.text), ..explanation }
     })
+}
+
+fn log_folder_advice(context: &Context<'_>, log: &str) -> Option<String> {
+    let file = context.server().config.value("logfile").filter(|_| log.contains("log file") && Logged::NotPermitted.is_in(log))?;
+    super::data_directory_not_writable::missing_folder_advice(context, file)
 }
 
 /// The crash, if its log has a line with this meaning.

@@ -48,6 +48,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if line.contains("Read-only") || data.volume == Volume::Container {
         return Some(explanation.at(data.place.clone()).fix("Mount a writable volume at the data directory."));
     }
+    if let Some(advice) = missing_folder_advice(context, &data.dir) {
+        return Some(explanation.at(data.place.clone()).fix(advice));
+    }
     if let Some(found) = lost_and_found(context.facts) {
         return Some(Explanation {
             why: found.why.replacen("would not be", "is not", 1),
@@ -64,6 +67,15 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         explanation
     })
+}
+
+/// For a path that the server may not write to, if it is on a bound folder that a Compose project lacks.
+pub(super) fn missing_folder_advice(context: &Context<'_>, path: &str) -> Option<String> {
+    let life = context.facts.set.get(&context.server().id.workload)?.life()?;
+    let folder = life.root_folders.iter().find(|folder| std::path::Path::new(path).starts_with(folder))?;
+    Some(format!(
+        "Create the folder that is bound to {folder}, and give it to the user of Redis. On Linux, Docker creates a missing one for root."
+    ))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {

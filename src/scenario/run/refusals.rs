@@ -37,7 +37,7 @@ fn calls(case: &Case, step: &Step) -> Option<Calls> {
         return Some(Calls::of(step.docstring.as_ref()?, &root, None));
     }
     if let Some(command) = Property::RunsLocalCommand.first_argument(step) {
-        return Some(Calls::of(&unescaped(command), &root, Some(&root)));
+        return Some(Calls::on_this_machine(&unescaped(command), &root));
     }
     let id = Property::RunsRunbook.first_argument(step)?;
     let path = file_near(&case.subject.system.tree, "README.md");

@@ -1,6 +1,6 @@
-//! Finds the calls of `kubectl` in a script, and in the scripts that it names, without running them.
+//! Finds the calls of `kubectl` and `docker` in a script, and in the scripts that it names, without running them.
 
-use super::verbs::{has_variable_verb, unsupported};
+use super::verbs::{has_variable_verb, refusal_by_docker, unsupported};
 use std::{
     collections::BTreeSet,
     fs,
@@ -21,7 +21,7 @@ const DEEPEST: usize = 16;
 /// What the text of a script shows about its calls.
 #[derive(Default)]
 pub(crate) struct Calls {
-    /// One message for each call that the built-in `kubectl` would refuse.
+    /// One message for each call that a built-in tool would refuse.
     pub(crate) unsupported: Vec<String>,
     /// What only a run can tell. Each continues "cannot tell".
     pub(crate) unknown: Vec<String>,
@@ -30,7 +30,12 @@ pub(crate) struct Calls {
 impl Calls {
     /// `folder` is where the script runs, if that exists before the run. Only files below it or the repository's `root` are read.
     pub(crate) fn of(script: &str, root: &Path, folder: Option<&Path>) -> Self {
-        Reader { root, folder: folder.map(Into::into), read: BTreeSet::new() }.script(script)
+        Reader { root, folder: folder.map(Into::into), has_real_docker: false, read: BTreeSet::new() }.script(script)
+    }
+
+    /// The same for a command on this machine, which runs in `root` with the machine's own `docker`.
+    pub(crate) fn on_this_machine(script: &str, root: &Path) -> Self {
+        Reader { root, folder: Some(root.into()), has_real_docker: true, read: BTreeSet::new() }.script(script)
     }
 
     fn of_unread(program: &str) -> Self {
@@ -41,6 +46,7 @@ impl Calls {
 struct Reader<'p> {
     root: &'p Path,
     folder: Option<PathBuf>,
+    has_real_docker: bool,
     /// Scripts may call each other.
     read: BTreeSet<PathBuf>,
 }
@@ -67,6 +73,9 @@ impl Reader<'_> {
                 Calls { unknown: vec!["which verb of kubectl a variable holds".into()], ..Calls::default() }
             }
             ("kubectl", _) => Calls { unsupported: Vec::from_iter(unsupported(arguments)), ..Calls::default() },
+            ("docker" | "docker-compose", _) if !self.has_real_docker => {
+                Calls { unsupported: Vec::from_iter(refusal_by_docker(program != "docker", arguments)), ..Calls::default() }
+            }
             ("cd" | "pushd", _) => {
                 self.folder = operand.and_then(|index| self.resolve(&arguments[index]));
                 Calls::default()

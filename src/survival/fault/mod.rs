@@ -1,5 +1,6 @@
 //! Breaks things on purpose through the target's verbs, with proof that each fault happened; it judges no guarantee.
 
+mod container;
 mod links;
 mod replacement;
 
@@ -9,6 +10,7 @@ use crate::{
     survival::traffic::TrafficError,
     targets::{Capability, ContainerRef, Kill, Process, Target, TargetError},
 };
+pub(crate) use container::{await_container, order_restart, start_container, stop_container};
 pub use links::{Canary, cut_off, reconnect};
 pub(crate) use replacement::{Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement};
 use serde_json::{Value, json};

@@ -65,6 +65,7 @@ impl Run {
 
     pub(in crate::survival) async fn kill(&self, members: &[Member]) -> Result {
         let containers: BTreeSet<_> = members.iter().map(|member| self.deployment.container(member)).collect();
+        self.order_restarts(members).await?;
         let kills = containers.iter().map(|container| fault::kill_container(self.target(), container, Kill::Kill));
         self.during(try_join_all(kills)).await?;
         self.deployment.ended.borrow_mut().extend_from_slice(members);

@@ -88,8 +88,8 @@ pub(super) enum Barrier {
     Nodes(Vec<String>),
     /// They stay frozen, and are replaced when the fault is healed.
     Frozen,
-    /// A procedure has stopped this container, and its restarts are suspended.
-    Suspended(ContainerRef),
+    /// This container of a Compose service is stopped until a command starts it.
+    Container(ContainerRef),
 }
 
 /// Sends PING from within a container. A refusal is an answer; only silence is none.
@@ -178,6 +178,7 @@ impl Run {
     }
 
     async fn terminate(&self, victims: &[Member]) -> Result {
+        self.order_restarts(victims).await?;
         for victim in victims {
             let (pod, container) = (self.deployment.pod(victim), self.deployment.container(victim));
             let outlived = self.during(fault::terminate_container(self.target(), &container, fault::grace_period(&pod.json))).await?;

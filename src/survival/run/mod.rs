@@ -453,6 +453,7 @@ impl Run {
             tracker::record_poll(self, &previous, &view, began);
         }
         self.record_overdue(&view);
+        self.hold_exited_containers(&view);
         if self.has_faults() {
             let roles = |view: &View| -> Vec<_> {
                 let answering = view.members.iter().filter(|member| member.answers());

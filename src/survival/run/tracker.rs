@@ -48,6 +48,8 @@ pub(crate) struct Tracker {
     pub(crate) injected: Option<Instant>,
     /// The pods that ran on a node when it was stopped. Their unsynced writes stayed in the page cache.
     pub(crate) on_stopped_nodes: Vec<String>,
+    /// The container of a Redis in a Compose project was stopped, so that its name did not resolve.
+    pub(super) has_stopped_a_redis: bool,
     action: Option<Action>,
 }
 

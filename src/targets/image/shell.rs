@@ -23,7 +23,7 @@ const MISSING_OPTIONS: [(&str, &str); 7] =
     [("cp", "--preserve"), ("find", "-delete"), ("nc", "nuvz"), ("pidof", "os"), ("sort", "h"), ("tar", "--exclude"), ("wget", "T")];
 
 /// Whether an image is only a shell with its tools.
-pub(super) fn is_shell(image: &ImageRef) -> bool {
+pub(crate) fn is_shell(image: &ImageRef) -> bool {
     let name = repository(image).rsplit('/').next().unwrap_or_default();
     DISTRIBUTIONS.contains(&name) || SMALL.contains(&name)
 }

@@ -42,6 +42,7 @@ impl Scenario {
         // Tried before the set is there, whose own policies would stand in the way.
         let (records, judged) = join(self.not_enforced(objects), self.judge_images(objects, &mut applied)).await;
         judged?;
+        super::compose::judge(objects, &mut applied)?;
         records.into_iter().for_each(|record| applied.announce(record));
         let absent = applied.without_program.iter().map(|without| without.image.clone()).collect();
         // What others live in or name comes first; everything else may be in any order.

@@ -4,6 +4,7 @@ mod access;
 mod applying;
 mod client_pod;
 mod cluster;
+mod compose;
 mod cutting;
 mod disposable;
 mod disturbing;

@@ -229,18 +229,6 @@ fn a_privileged_sidecar_is_named() {
 }
 
 #[rstest]
-#[case::docker_would_fail("mkdir -p /tmp/a; mkdir /tmp/a/b", 4)]
-#[case::any_other_file("mkdir -p /tmp/a; touch /tmp/a/b", 0)]
-#[case::docker_would_keep_the_data("[ -f /tmp/a/b ] || rm -rf /data/*; mkdir -p /tmp/a; touch /tmp/a/b", 4)]
-fn a_fault_names_the_files_that_docker_would_keep(#[case] script: &str, #[case] exit: i32) {
-    let manifests = compose("redis:7.0", &format!("command: [sh, -c, '{script} && exec redis-server --appendonly yes']"));
-    let steps = "Given Redis runs\nAnd clients have written keys\nWhen Redis is killed\nThen no acknowledged writes are lost";
-    verify(&manifests, steps, "").is(exit, &["would also keep /tmp/a/b"]);
-    let repository = Repository::of(&[("compose.yaml", &manifests)]);
-    on_one_line(repository.run("verify . --event container-killed")).is(exit, &["would also keep /tmp/a/b"]);
-}
-
-#[rstest]
 #[case::its_only_address("depends_on: [redis]", true)]
 #[case::a_default_that_a_variable_replaces("depends_on: [redis], environment: {REDIS_URL: 'redis://redis'}", false)]
 #[case::no_client("restart: always", false)]
@@ -263,8 +251,7 @@ fn a_script_may_install_the_redis_of_a_client(#[case] release: &str, #[case] is_
 }
 
 #[rstest]
-#[case::a_file_on_no_volume("docker compose exec redis touch /tmp/a; docker compose restart redis", Some("would also keep /tmp/a"))]
-#[case::files_that_docker_treats_alike("docker compose exec redis touch /data/a /run/a; docker compose restart redis", None)]
+#[case::its_own_files("docker compose exec redis touch /tmp/a /data/a /run/a; docker compose restart redis", None)]
 #[case::a_service_that_does_not_run("docker compose restart", Some("service shop was not stopped or restarted"))]
 fn a_restart_that_differs_from_docker_holds_in_part(#[case] script: &str, #[case] words: Option<&str>) {
     let manifests = compose("redis:7.0", "tmpfs: /run") + "  shop: {image: 'shop:1'}\n";
@@ -305,7 +292,7 @@ fn a_built_in_guarantee_names_its_help_on_a_copy_of_the_example(#[case] selectio
 
 #[test]
 fn projects_get_the_answers_recorded_from_docker_compose() {
-    Repository::of(&[]).shell(&format!("'{}/ci/compose' ours '{PROGRAM}'", env!("CARGO_MANIFEST_DIR"))).passes();
+    Repository::of(&[]).shell(&format!("'{}/ci/compose' ours '{PROGRAM}' projects", env!("CARGO_MANIFEST_DIR"))).passes();
 }
 
 #[rstest]

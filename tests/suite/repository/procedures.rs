@@ -83,25 +83,29 @@ fn a_stop_lasts_until_the_fault_is_healed() {
 }
 
 #[test]
-fn a_config_file_that_only_docker_would_keep_earns_no_tick() {
+fn a_spoilt_config_file_is_still_there_after_a_restart() {
     let compose = COMPOSE.replace("restart: always", "command: [sh, -c, 'touch /tmp/a.conf; exec redis-server /tmp/a.conf']");
     let script = "docker compose exec redis sh -c 'echo nonsense >>/tmp/a.conf'\ndocker compose restart";
-    expect(&compose, &(commands(script) + KEPT), 3, "would lose changes to /tmp/a.conf");
+    expect(&compose, &(commands(script) + KEPT), 1, "nonsense");
 }
 
 #[test]
-fn a_file_that_only_docker_would_keep_is_no_violation() {
+fn a_file_on_no_volume_is_still_there_after_a_restart() {
     let script = "docker compose exec redis touch /tmp/a\ndocker compose restart\ndocker compose exec redis cat /tmp/a";
-    expect(COMPOSE, &(commands(script) + KEPT), 4, "a restart keeps only the volumes");
+    expect(COMPOSE, &(commands(script) + KEPT), 0, "holds");
 }
 
 #[rstest]
-#[case::another_verb("docker compose down -v", "`docker compose down` was refused")]
+#[case::another_verb("docker volume rm till_data", "`docker volume` was refused")]
+#[case::up_in_the_foreground("docker compose up", "add `-d`")]
+#[case::another_signal("docker kill -s HUP till-redis-1", "only SIGKILL")]
+#[case::another_volume("docker run --rm -v data:/data redis:7.0 true", "name one of these: till_data")]
+#[case::another_network("docker run --rm --network host redis:7.0 true", "name one of these: till_default")]
+#[case::a_second_server("docker compose run --rm redis", "it would not end")]
 #[case::another_daemon("docker --context other exec till-redis-1 true", "`docker --context` was refused")]
 #[case::another_project("docker compose -p other stop", "the project of this scenario is till")]
 #[case::another_file("docker compose -f other.yaml stop", "does not run this file")]
 #[case::another_container("docker stop other", "name one of these: till-redis-1")]
-#[case::a_file_on_no_volume("touch a; docker cp a till-redis-1:/etc/", "a restart would lose the file")]
 #[case::helm("helm -n till uninstall redis", "`helm uninstall` was refused")]
 #[case::a_client("keydb-cli FLUSHALL", "docker compose exec SERVICE keydb-cli")]
 #[case::a_client_by_its_path("env \"$TOOLS/keydb-cli\" FLUSHALL", "`keydb-cli` was refused")]
@@ -127,6 +131,7 @@ fn a_command_on_this_machine_gets_the_tools_of_the_machine() {
 #[case::by_its_path("rm -f ./data/dump.rdb")]
 #[case::from_within("cd data; rm dump.rdb || true")]
 #[case::by_a_copy("docker compose exec redis redis-cli SAVE; docker compose cp redis:/data/dump.rdb data")]
+#[case::by_a_container("docker run --rm -v \"$PWD:/all\" redis:7.0 sh -c 'cd /all/d?ta && echo other >dump.rdb'")]
 fn the_bound_folder_of_the_own_redis_stays_as_it_is(#[case] script: &str) {
     let steps = commands(&format!("cd \"$REPOSITORY_ROOT\"; {script}")) + KEPT;
     expect(&COMPOSE.replace("'data:", "'./data:"), &steps, 3, "the data of your own Redis");

@@ -283,15 +283,14 @@ fn wait_asks_each_shard_that_took_a_write() {
 }
 
 #[test]
-fn a_fixed_address_of_compose_is_not_tested() {
-    let master = "master: {image: 'redis:7', networks: {own: {ipv4_address: 10.9.8.7}}}";
+fn a_replica_follows_a_fixed_address_of_compose() {
+    let master = "master: {image: 'redis:7', command: --repl-diskless-sync-delay 0, networks: {own: {ipv4_address: 10.9.8.7}}}";
     let replica = "replica: {image: 'redis:7', command: redis-server --replicaof 10.9.8.7 6379, networks: [own]}";
     let compose = format!("services:\n  {master}\n  {replica}\nnetworks: {{own: {{ipam: {{config: [{{subnet: 10.9.8.0/24}}]}}}}}}\n");
     let feature =
         "Feature: F\n@A-1\nRule: R\nScenario: s\nGiven Redis runs\nThen the setting \"maxclients\" of each replica is at least 1\n";
     let report = Report::of(feature, ("compose.yaml", compose), &[]);
-    report.stands(&["undecided"]);
-    assert!(report.0.to_string().contains("uses the fixed address"), "{:#}", report.0);
+    report.stands(&["holds"]);
 }
 
 #[test]

@@ -13,8 +13,11 @@ impl Server {
             .chain(monitors.filter_map(|line| line.values.get(2)))
     }
 
-    /// Whether the host names one of its Services, or a pod of its StatefulSet.
+    /// Whether the host names one of its Services or a pod of its StatefulSet, or is its fixed address.
     pub(crate) fn is_behind(&self, host: &str) -> bool {
+        if self.address.is_some_and(|address| address.to_string() == host) {
+            return true;
+        }
         let first = host.split('.').next().unwrap_or(host);
         let is_pod = first.rsplit_once('-').is_some_and(|(name, number)| name == self.id.workload.name && number.parse::<u32>().is_ok());
         is_pod && self.id.workload.kind == "StatefulSet" || self.services.iter().any(|service| service.key.name == first)

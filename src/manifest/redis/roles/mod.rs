@@ -90,6 +90,8 @@ pub struct Server {
     pub config: Config,
     /// Each command of its container that may start a server. A script can have several.
     pub starts: Vec<Place>,
+    /// The fixed address of its Compose service.
+    pub(crate) address: Option<std::net::Ipv4Addr>,
 }
 
 /// A container that runs Redis or one of its forks.

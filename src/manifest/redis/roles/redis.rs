@@ -170,7 +170,8 @@ impl Server {
         let (container, starts) = (&seen.container, seen.start.commands.clone());
         let tls = Tls::of(container, &config);
         let services = around::services_of_both(set, &container.workload, port, tls.as_ref());
-        Self { id: ContainerId::of(container), replicas: container.workload.replicas(), port, tls, services, config, starts }
+        let address = container.workload.object.life().and_then(|life| life.wiring.address);
+        Self { id: ContainerId::of(container), replicas: container.workload.replicas(), port, tls, services, config, starts, address }
     }
 
     /// It was found on this port, whatever its manifests seem to say.

@@ -43,7 +43,7 @@ impl Restart {
         self == Self::Always || self == Self::OnFailure && exit_code != 0
     }
 
-    fn of(service: &Value) -> Self {
+    pub(super) fn of(service: &Value) -> Self {
         let of_deploy = service["deploy"].get("restart_policy").map(|policy| policy["condition"].as_str().unwrap_or("any"));
         match of_deploy.unwrap_or_else(|| text(service, "/restart")) {
             "always" | "unless-stopped" | "any" => Self::Always,

@@ -20,6 +20,7 @@ const LONG_FORMS: &[(&str, Expansion)] = &[
     ("services/*/networks", as_map),
     ("services/*/depends_on", dependencies),
     ("services/*/depends_on/*/required", typed),
+    ("services/*/depends_on/*/restart", typed),
     ("services/*/extra_hosts", hosts),
     ("services/*/env_file", as_list),
     ("services/*/env_file/*", |entry| under("path", entry)),

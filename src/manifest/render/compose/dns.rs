@@ -20,6 +20,9 @@ pub(super) struct Endpoint {
     pub(super) mode: String,
     /// Its host names on each of its networks.
     pub(super) networks: BTreeMap<String, Vec<String>>,
+    /// Its `ipv4_address`, if it gets that here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) address: Option<String>,
     /// Services by the names that its `links` give them.
     pub(super) links: BTreeMap<String, String>,
     /// Addresses by name.
@@ -121,12 +124,22 @@ impl<'s> Dns<'s> {
         // It has the networks and the hosts file of the container that it joins.
         let client = own.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner)).unwrap_or(own);
         let address = client.extra_hosts.get(host).map(String::as_str);
+        let at_address = self.by_address(address.unwrap_or(host), client);
         Some(match address {
             _ if client.mode.contains(':') => Lookup::Unknown("it has the network of another container"),
             _ if is_loopback(address.unwrap_or(host)) => self.on_loopback(client, port),
+            _ if !at_address.is_empty() => Lookup::Containers(at_address, None),
             Some(_) => Lookup::External,
             None => self.by_name(host, client),
         })
+    }
+
+    /// The containers with this fixed address on a network of the client.
+    fn by_address(&self, address: &str, client: &Endpoint) -> Vec<&'s Object> {
+        let mut endpoints = self.endpoints.values().map(|(endpoint, _)| endpoint);
+        let owner = endpoints.find(|other| other.address.as_deref() == Some(address));
+        let visible = owner.filter(|owner| owner.networks.keys().any(|network| client.networks.contains_key(network)));
+        visible.map(|owner| self.containers(&owner.stack())).unwrap_or_default()
     }
 
     fn on_loopback(&self, client: &Endpoint, port: u16) -> Lookup<'s> {

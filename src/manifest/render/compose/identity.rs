@@ -16,7 +16,6 @@ const PROJECT: &str = "/compose-project/";
 const CONTAINER_NAME: &str = "/compose-container/";
 /// Followed by `TARGET:SOURCE`.
 const BINDS: &str = "/compose-binds/";
-const IN_MEMORY: &str = "/compose-tmpfs/";
 const FILES: &str = "/compose-files/";
 
 pub(super) fn record(set: &mut ManifestSet, project: &str, folder: &Path, files: &[PathBuf], services: &Value) {
@@ -28,9 +27,6 @@ pub(super) fn record(set: &mut ManifestSet, project: &str, folder: &Path, files:
         for bind in list(&services[service.service_name()], "/volumes").iter().filter(|volume| volume["type"] == "bind") {
             let source = normal(&folder.join(text(bind, "/source")));
             service.places.insert(format!("{BINDS}{}:{}", text(bind, "/target"), source.display()), service.place.clone());
-        }
-        for path in super::storage::in_memory(&Value::Null, &services[service.service_name()]) {
-            service.places.insert(format!("{IN_MEMORY}{path}"), service.place.clone());
         }
         for file in files.iter().filter_map(|file| file.file_name()) {
             service.places.insert(format!("{FILES}{}", file.display()), service.place.clone());
@@ -71,11 +67,6 @@ impl Object {
             Some(name) => name.to_owned(),
             None => format!("{}-{}-{number}", self.project_name().unwrap_or_default(), self.service_name()),
         }
-    }
-
-    /// The folders of a Compose service that are a tmpfs.
-    pub(crate) fn paths_in_memory(&self) -> impl Iterator<Item = &str> {
-        self.recorded(IN_MEMORY)
     }
 
     fn recorded(&self, prefix: &'static str) -> impl Iterator<Item = &str> {

@@ -1,5 +1,6 @@
 //! Docker Compose files as manifest sets: each service becomes a Deployment, and a Service under its name. It runs no container.
 
+mod addresses;
 mod application;
 mod canonical;
 mod command;
@@ -10,6 +11,7 @@ mod env_file;
 mod environment;
 mod fields;
 mod identity;
+mod life;
 mod merge;
 mod misplaced;
 mod names;
@@ -59,11 +61,13 @@ use crate::{
         roles::Listener,
     },
 };
+pub(crate) use addresses::{HOST_GATEWAY, HOST_NAME};
 pub(crate) use application::{Restart, UNBUILT_IMAGE};
 pub(crate) use development::{Development, is_for_development};
 pub(crate) use dns::is_loopback;
 pub(in crate::manifest) use dns::{Dns, Lookup};
 pub(crate) use fields::is_field as is_service_field;
+pub(crate) use life::{Condition, Life};
 pub(crate) use misplaced::MISPLACED_VOLUME;
 pub(crate) use names::Names;
 pub(in crate::manifest) use paths::{
@@ -294,6 +298,8 @@ impl Project {
         self.add_services(&mut set, &mut untested);
         set.settle();
         let roles = Roles::of(&set);
+        let addresses = self.addresses(&set);
+        self.record_lives(&mut set, &roles, &addresses);
         for server in roles.servers() {
             let Some(object) = set.objects.iter_mut().find(|object| object.key() == server.id.workload) else { continue };
             let name = object.service_name().to_owned();
@@ -309,7 +315,8 @@ impl Project {
             }
             let env_files = self.env_files.iter().filter(|file| file.under(self.trust.root()).is_file() && self.trust.admits_path(file));
             object.places.extend(env_files.zip(0..).map(|(file, index)| (format!("{ENV_FILES}{index}"), Place::of_file(file))));
-            if let Some((place, reason)) = self.missing_config(&name, server).or_else(|| self.obstacle(&name, server, &roles)) {
+            let obstacle = self.missing_config(&name, server).or_else(|| self.obstacle(&name, server, &roles));
+            if let Some((place, reason)) = obstacle.or_else(|| self.unknown_address(&name, server, &roles, &addresses)) {
                 object.set_obstacle(place, reason);
             }
         }
@@ -371,24 +378,13 @@ impl Project {
             return Some((self.written.place_of_variable(variable), reason));
         }
         let service = &self.model["services"][name];
-        let peers =
-            ["replicaof", "sentinel", "replica-announce-ip", "cluster-announce-ip", "bind"].map(|setting| server.config.settings(setting));
-        for (other, its) in map(&self.model, "/services") {
-            let mut addresses = map(its, "/networks").values().filter_map(|network| network["ipv4_address"].as_str());
-            if let Some(address) =
-                addresses.find(|address| peers.iter().copied().flatten().any(|setting| setting.values.iter().any(|value| value == address)))
-            {
-                let reason =
-                    format!("{name} uses the fixed address {address}, which no container has here; to test it, use the name {other}");
-                return Some((self.place(other, "networks", ""), reason));
-            }
-        }
-        if let Some(unread) = self.unread.first().filter(|_| peers[..2].iter().any(|settings| !settings.is_empty())) {
+        let has_master = ["replicaof", "sentinel"].iter().any(|setting| !server.config.settings(setting).is_empty());
+        if let Some(unread) = self.unread.first().filter(|_| has_master) {
             return Some((unread.place.clone(), format!("{name} may need a service that is left out, because {}", unread.reason)));
         }
-        let has_peers = peers[..2].iter().any(|settings| !settings.is_empty()) && roles.servers().count() > 1;
+        let has_peers = has_master && roles.servers().count() > 1;
         let has_aliases = list(service, "/links").iter().filter_map(Value::as_str).any(|link| link.contains(':'));
-        let fields = [("volumes_from", true), ("network_mode", has_peers), ("extra_hosts", has_peers), ("links", has_peers && has_aliases)];
+        let fields = [("volumes_from", true), ("network_mode", has_peers), ("links", has_peers && has_aliases)];
         let (field, _) = fields.into_iter().find(|(field, matters)| *matters && !service[field].is_null())?;
         Some((self.place(name, field, ""), format!("`{field}` of {name} is not supported here; test a copy without it")))
     }

@@ -108,8 +108,7 @@ impl Names {
 impl Object {
     /// Its name in the user's files.
     pub(crate) fn written_name(&self) -> &str {
-        let volume =
-            || self.annotation(super::VOLUME)?.strip_prefix("volume ")?.split(',').next().filter(|name| allowed(name) == self.name());
+        let volume = || self.docker_volume().filter(|name| allowed(name) == self.name());
         if self.is_of_compose() { self.service_name() } else { self.annotation(HOST).or_else(volume).unwrap_or(self.name()) }
     }
 

@@ -1,7 +1,9 @@
 //! Connects the services of a project: a Service for each host name, and a record of the networks on which Docker resolves it.
 
 use super::{
-    Project, SERVICE, annotate,
+    Project, SERVICE,
+    addresses::address_of,
+    annotate,
     dns::{ENDPOINT, Endpoint, HOST_MODE},
     is_redis_service,
     names::{HOST, mentioned, rename_hosts, substitute_host},
@@ -83,6 +85,7 @@ impl Project {
             service: name.to_owned(),
             mode: text(service, "/network_mode").to_owned(),
             networks: self.networks(service, hosts),
+            address: address_of(service).map(|address| address.to_string()),
             links: links.map(pair).collect(),
             extra_hosts: texts(service, "/extra_hosts").filter_map(|entry| entry.split_once('=')).map(pair).collect(),
             published: ports.filter_map(|port| Some((port.published.parse().ok()?, port.target))).collect(),
@@ -105,6 +108,17 @@ impl Project {
             mode if mode == HOST_MODE || mode == "none" || mode.contains(':') => BTreeMap::new(),
             network => [on(network)].into(),
         }
+    }
+
+    /// The networks of a service by their keys, each with its name if that is the same in every project.
+    pub(super) fn network_names(&self, service: &Value) -> BTreeMap<String, Option<String>> {
+        let mut names = BTreeMap::new();
+        for key in network_keys(service) {
+            let definition = &self.model["networks"][key];
+            let name = definition["name"].as_str().or((definition["external"] == true).then_some(key));
+            names.insert(key.to_owned(), name.map(str::to_owned));
+        }
+        names
     }
 
     /// What may resolve names for a service that the files do not have.

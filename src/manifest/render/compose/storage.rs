@@ -251,7 +251,7 @@ impl Pod<'_> {
             match source {
                 // It is gone with its pod, as an anonymous volume is with `down`.
                 Source::Anonymous => put(&mut self.deployment, json!({ "emptyDir": {} }), json!({ "mountPath": target }), &place),
-                // The container's own file system is new at each start, as memory is.
+                // Its `Life` empties these at each start.
                 Source::Memory => {}
                 Source::Named(name) if is_tmpfs(&self.project.model, &name) => {}
                 Source::Named(name) => {

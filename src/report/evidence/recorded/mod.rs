@@ -7,7 +7,7 @@ use crate::{
     base::redact::Redactor,
     manifest::{Object, ObjectKey},
     targets::{
-        Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link, Loss, Manner, Process, Target,
+        Applied, Attached, Capability, ContainerRef, DEFAULT_CLASS, Disk, ExecOutput, Kill, Link, Loss, Manner, Order, Process, Target,
         TargetError, Volume,
     },
 };
@@ -302,11 +302,11 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
-    async fn suspend_restarts(&self, container: &ContainerRef, are_suspended: bool) -> Result<(), TargetError> {
+    async fn order(&self, container: &ContainerRef, order: Order) -> Result<(), TargetError> {
         self.manner.may("stop or start", Manner::Changes)?;
         let began = Instant::now();
-        let result = self.inner.suspend_restarts(container, are_suspended).await;
-        self.note("suspend-restarts", json!({"container": name(container), "suspended": are_suspended}), began, &result, nothing);
+        let result = self.inner.order(container, order).await;
+        self.note("order", json!({"container": name(container), "order": format!("{order:?}")}), began, &result, nothing);
         result
     }
 

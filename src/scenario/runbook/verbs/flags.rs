@@ -67,6 +67,11 @@ impl Args {
         Ok(args)
     }
 
+    /// Words among which no flag is looked for.
+    pub(super) fn of_words(words: &[String]) -> Self {
+        Self { words: words.to_vec(), ..Self::default() }
+    }
+
     fn of(verb: &str, words: &[String], flags: &[&'static str], takes_command: bool, unknown: impl Fn(&str) -> Halt) -> Result<Self, Halt> {
         let mut args = Self { verb: verb.to_owned(), raw: [&[verb.to_owned()], words].concat(), ..Self::default() };
         let mut words = words.iter();

@@ -23,7 +23,7 @@ Every verb takes {everywhere}. Flags that choose another cluster or user are ref
 These act on the Compose services of the scenario, and never reach a Docker daemon. They answer to the names {docker_names}, {compose_names}.
 
 {docker}
-`ps` works only as `docker compose ps -q`. Before its verb, `docker compose` takes {compose}. Other projects, files and containers are refused.
+`up` and `down` belong to `docker compose`. Before its verb, `docker compose` takes {compose}. Other projects, files and containers are refused.
 
 ## Other programs
 

@@ -39,6 +39,7 @@ use crate::{
     manifest::{Object, Workload},
     targets::{Applied, ContainerRef, Target},
 };
+pub(super) use docker::refusal as refusal_by_docker;
 use flags::Args;
 pub(super) use halt::Halt;
 use std::{path::PathBuf, sync::Arc};
@@ -171,8 +172,8 @@ verbs! {
 pub(super) async fn carry_out(call: &mut Call, program: &str, words: &[String]) -> Result<(), Halt> {
     match Tool::named(program) {
         Some(Tool::Kubectl) => kubectl(call, words).await,
-        Some(Tool::Docker) => docker::run(call, words).await,
-        Some(Tool::Compose) => docker::compose(call, words).await,
+        Some(Tool::Docker) => docker::carry_out(call, false, words).await,
+        Some(Tool::Compose) => docker::carry_out(call, true, words).await,
         Some(Tool::Helm) => helm::run(call, words).await,
         Some(Tool::Sudo) => {
             let flags = words.iter().take_while(|word| ["-E", "-H", "-n", "--"].contains(&word.as_str())).count();

@@ -1,7 +1,6 @@
 //! Starts and restarts any workload, with proof that its processes are new.
 
 use crate::{
-    base::assumption::Effect,
     manifest::Workload,
     plan::spec::declare,
     scenario::steps::{
@@ -13,7 +12,6 @@ use crate::{
     },
     survival::{
         fault::{Deletion, delete_pod, kill_container},
-        own_files,
         run::FaultKind,
     },
     targets::{ContainerRef, Kill, status::ContainerStatus},
@@ -58,9 +56,6 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
     let (workload, container) = names::workload(&set, &name)?;
     let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
     let containers: Vec<ContainerRef> = old.iter().map(|pod| container_in(pod, container)).collect();
-    if let Some(first) = containers.first() {
-        world.stage.assumed.extend(own_files::lost_at_restart(target.as_ref(), &set, workload.object, first, Effect::Helps).await?);
-    }
     if !hits_redis(world, &workload, Some(container), FaultKind::Kill).await? {
         faults::a_fault_begins(world, &format!("{name} is killed"));
         try_join_all(containers.iter().map(|container| kill_container(target.as_ref(), container, Kill::Kill))).await?;

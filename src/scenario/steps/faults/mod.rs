@@ -24,7 +24,6 @@ use crate::{
     survival,
     survival::{
         fault::FaultError,
-        own_files,
         run::{FaultKind, Run, Victim},
     },
     verdicts::history::{Limit, Span},
@@ -85,16 +84,18 @@ impl World {
 }
 
 pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultKind) -> Step {
-    let mut lost_files = Vec::new();
+    // The built-in documents are about Kubernetes, and ask for no restart policy.
+    let follows_policy = !world.stage.case.is_built_in();
+    let mut stays_down = false;
     let inject = async |run: &Run| {
         if matches!(victim, Victim::Redis | Victim::Master) && run.has_faults() && !run.has_lasting_fault() {
             run.await_masters(None).await?;
         }
         let victims = run.choose(victim).await?;
-        if matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::Stop | FaultKind::LoseNode) {
-            lost_files = Box::pin(own_files::lost_by(run, &victims)).await?;
+        stays_down = follows_policy && Box::pin(run.end_without_restart(kind, &victims)).await?;
+        if !stays_down {
+            Box::pin(run.inject_fault(kind, &victims)).await?;
         }
-        Box::pin(run.inject_fault(kind, &victims)).await?;
         Ok(run.update_fault(|fault| (fault.outlived_grace, fault.was_graceful)))
     };
     // The built-in documents expect that the pod stays away. A team's scenario may be about the operator that replaces it.
@@ -107,15 +108,14 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
     // A Compose service that is stopped keeps its container.
     let like = if kind == FaultKind::Stop && world.stage.redis()?.of_compose { FaultKind::Kill } else { kind };
     let (outlived_grace, was_graceful) = world.inject_with(Some(like.event()), inject).await?;
-    world.stage.assumed.extend(lost_files);
     if was_graceful {
         world.not_asked("a crash".into(), "was not tested: this cluster can only end the pod gracefully");
     }
     if outlived_grace {
         world.stage.note("SIGTERM did not stop it within its grace period, so it was killed");
     }
-    // A team's promise of recovery depends on its restart policy. The built-in documents are about Kubernetes, and ask for none.
-    let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && !world.stage.case.is_built_in();
+    // A team's promise of recovery depends on its restart policy.
+    let needs_restart = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode) && follows_policy && !stays_down;
     match world.stage.redis_object()?.missing_restart_policy().filter(|_| needs_restart) {
         Some(place) => world.warn(
             Failure::violated_at(place, "the test starts Redis again, and Docker may not; set `restart: unless-stopped`")

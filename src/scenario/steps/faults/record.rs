@@ -149,6 +149,8 @@ impl World {
             self.fault.promoted = None;
         }
 
+        self.stage.assumed.extend(run.lookup_of_stopped_name());
+
         let mut tracker = run.tracker.borrow_mut();
         if let Some(began) = tracker.injected.take() {
             let record = current(self);

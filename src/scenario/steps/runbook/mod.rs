@@ -145,6 +145,7 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
         let names_claims = has(&["-k", "-f", "--kustomize", "--filename", "ns", "namespace"])
             || ["pvc", "persistentvolume"].iter().any(|kind| block.text.contains(kind));
         world.grounds.allows_loss |= has(&["flushall", "flushdb", "del", "unlink", "rm", "mv"]) || has(&["delete"]) && names_claims;
+        world.grounds.allows_loss |= has(&["down"]) && has(&["-v", "--volumes"]);
         first_sync_is_over(world).await?;
         world.inject_with(None, async |_| Ok(())).await?;
         slow_snapshots = SlowSnapshots::before(world, &block.text).await?;
@@ -190,6 +191,7 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     watch::poll_redis(world).await;
     if let Some(run) = &world.engine.run {
         output.calls.iter().for_each(|call| record_stops(run, call));
+        world.stage.assumed.extend(run.lookup_of_stopped_name());
     }
     if output.succeeded() {
         let applied = output.calls.iter().filter_map(|call| applied_from(&call.argv)).map(|path| directory.join(path));

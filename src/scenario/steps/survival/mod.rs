@@ -17,7 +17,7 @@ use crate::{
     scenario::steps::{Failure, Step, World},
     survival,
     survival::{
-        Event, injectors, own_files,
+        Event, injectors,
         run::{Inject, Run},
         traffic::{Comparison, Ledger, Observation, json_lines},
     },
@@ -95,14 +95,10 @@ async fn inject_faults(world: &mut World, event: Event, faults: Inject) -> Step 
     if event.changes_manifests() {
         upgrade::prepare_upgrade(world, &run).await?;
     }
-    let lost_files = Box::pin(own_files::lost_at_event(&run, event)).await?;
     world.age_writes(&run).await?;
     run.inject(event, faults, world.stage.case.tagged_event().is_some()).await?;
     let run = upgrade::follow(world, run);
     world.record_faults(&run);
-    if run.observation.borrow().skipped.is_none() {
-        world.stage.assumed.extend(lost_files);
-    }
     world.engine.is_after_event = true;
     // The table of `verify PATH` has a row for an event that cannot happen. A guarantee of the user's must not pass without it.
     match &run.observation.borrow().skipped {

@@ -6,6 +6,7 @@ use super::{
     fields,
     json::{self, list, text},
     kinds::{self, Handling},
+    life,
     store::Refusal,
     users,
 };
@@ -50,6 +51,7 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
             applied.announce(record);
         }
         applied.remove_missing_exporters(object, &mut outgoing);
+        applied.assumed.extend(life::give(object, &mut outgoing));
         api::put(&cluster.store, &outgoing, cluster.options.toleration).map_err(|refusal| refused(object, refusal))?;
     }
     applied.without_program.sort();

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     manifest::{ObjectKey, defaults},
     targets::{
-        ContainerRef, Skip, TargetError,
+        ContainerRef, Order, Skip, TargetError,
         image::{Programs, pull_policy},
         links::Cuts,
         local::runtime::{Isolation, Network},
@@ -21,7 +21,7 @@ use crate::{
 use futures::future::join_all;
 use serde_json::{Value, json};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool},
 };
 use tokio::{sync, sync::RwLock};
@@ -43,8 +43,8 @@ pub(super) struct Cluster {
     pub(super) skip: Mutex<Skip>,
     /// See [`crate::targets::Target::skipped_until`].
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
-    /// The containers that are not restarted for now.
-    pub(super) suspended: sync::watch::Sender<BTreeSet<ContainerRef>>,
+    /// The orders that no kubelet has carried out to their end.
+    pub(super) orders: sync::watch::Sender<BTreeMap<ContainerRef, Order>>,
     /// What the network drops by policies; held while it learns of a change.
     isolations: sync::Mutex<Vec<Isolation>>,
 }
@@ -80,7 +80,7 @@ impl Cluster {
             resizable_volumes: AtomicBool::default(),
             skip: Mutex::default(),
             skipped_until: Mutex::default(),
-            suspended: sync::watch::Sender::default(),
+            orders: sync::watch::Sender::default(),
             programs: Mutex::new(options.programs.clone()),
             options,
         };

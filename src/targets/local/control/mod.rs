@@ -16,6 +16,7 @@ mod fields;
 mod json;
 mod kinds;
 mod kubelet;
+mod life;
 mod machine;
 mod merge;
 mod node;

@@ -3,8 +3,10 @@
 use super::{
     super::runtime::{Names, ServiceRule},
     json::{list, number, text},
+    life,
     store::Store,
 };
+use crate::{manifest::compose::HOST_GATEWAY, targets::status::ContainerStatus};
 use serde_json::Value;
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
@@ -38,8 +40,25 @@ pub(super) fn desired(store: &Store) -> (Vec<ServiceRule>, Names) {
         if let Ok(address) = text(&pod, "/status/podIP").parse::<Ipv4Addr>() {
             names.addresses.insert(format!("{}.{}.pod.cluster.local", dashed(address), text(&pod, "/metadata/namespace")), vec![address]);
         }
+        add_host(&pod, &mut rules, &mut names);
     }
     (rules, names)
+}
+
+/// The names of the host that a Compose container uses, and the ports of the host that lead to it while it runs.
+fn add_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
+    let Some(life) = life::of(pod) else { return };
+    for name in life.wiring.host_names {
+        names.addresses.insert(name, vec![HOST_GATEWAY]);
+    }
+
+    let Ok(address) = text(pod, "/status/podIP").parse::<Ipv4Addr>() else { return };
+    if !ContainerStatus::only(pod).is_running() {
+        return;
+    }
+    for (port, target) in life.wiring.published {
+        rules.push(ServiceRule { address: Some(HOST_GATEWAY), port, endpoints: vec![(address, target)], ..ServiceRule::default() });
+    }
 }
 
 fn endpoints(service: &Value, slices: &[Arc<Value>]) -> Vec<Endpoint> {

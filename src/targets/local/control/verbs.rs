@@ -19,7 +19,7 @@ use crate::{
     base::wait::{Look, Until},
     manifest::{Object, ObjectKey, Place},
     targets::{
-        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss, Process, RESTARTS, Target,
+        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link, Loss, Order, Process, RESTARTS, Target,
         TargetError, Unsupported, Volume, capacity, image::CLIENT_IMAGE, image_store::Pull, permanent_obstacle, schedulable,
     },
 };
@@ -196,8 +196,8 @@ impl Target for LocalTarget {
         sent.map_err(|error| TargetError::broken(format!("sending {signal} to {}", container.pod), error))
     }
 
-    async fn suspend_restarts(&self, container: &ContainerRef, are_suspended: bool) -> Result<(), TargetError> {
-        self.cluster.suspended.send_if_modified(|all| if are_suspended { all.insert(container.clone()) } else { all.remove(container) });
+    async fn order(&self, container: &ContainerRef, order: Order) -> Result<(), TargetError> {
+        self.cluster.orders.send_if_modified(|all| all.insert(container.clone(), order) != Some(order));
         Ok(())
     }
 

@@ -20,6 +20,8 @@ const LOOPBACK: u32 = 1;
 const ETH0: u32 = 2;
 /// The ends of the pair that leads nowhere, in the hub; those of pods come after it.
 const NOWHERE: [u32; 2] = [2, 3];
+/// The metric of a route that counts only if there is no other.
+const LAST_RESORT: u32 = 1000;
 /// The first index in the hub for a pod's pair.
 pub(super) const FIRST: u32 = 4;
 
@@ -102,9 +104,7 @@ pub(super) async fn tie(
     hub.link().add(pair).execute().await.map_err(io_error)?;
     let hub_side = async {
         hub.neighbours().add(index, address.into()).link_layer_address(&there).execute().await.map_err(io_error)?;
-        let route = pod_route(index, address).pref_source(node).build();
-        // A pod that went a moment ago may have had the address.
-        hub.route().add(route).replace().execute().await.map_err(io_error)
+        route(hub, index, address, node).await
     };
     let pod_side = async {
         loopback(pod, &[], None).await?;
@@ -120,6 +120,16 @@ pub(super) async fn tie(
 
 fn pod_route(index: u32, address: Ipv4Addr) -> RouteMessageBuilder<Ipv4Addr> {
     RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(address, 32).output_interface(index).scope(RouteScope::Link)
+}
+
+/// Makes the way to a pod. One that went a moment ago may have had the address.
+pub(super) async fn route(hub: &Handle, index: u32, address: Ipv4Addr, node: Ipv4Addr) -> io::Result<()> {
+    hub.route().add(pod_route(index, address).pref_source(node).build()).replace().execute().await.map_err(io_error)
+}
+
+/// Lets an address lead [`nowhere`] while no pod has it.
+pub(super) async fn reserve(hub: &Handle, address: Ipv4Addr) -> io::Result<()> {
+    hub.route().add(pod_route(NOWHERE[0], address).priority(LAST_RESORT).build()).replace().execute().await.map_err(io_error)
 }
 
 /// Takes away the way to a pod; one that is gone (its plug is pulled) is no error.

@@ -6,6 +6,7 @@ pub(super) mod cgroup;
 pub(super) mod container;
 pub(super) mod facts;
 mod join;
+mod kept;
 mod link;
 mod log;
 mod memory;
@@ -82,6 +83,8 @@ pub struct Root {
     pub lower: Option<PathBuf>,
     /// Directories that stay writable where the root is not.
     pub volumes: Vec<PathBuf>,
+    /// A directory in which what the container writes outlives its process, for its next start.
+    pub kept: Option<PathBuf>,
 }
 
 /// A directory or file of this machine that a container sees.

@@ -38,7 +38,7 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     let root = &plan.root;
     match &plan.overlay {
         Some(overlay) => {
-            overlaid(overlay, root)?;
+            overlaid(overlay, root, plan.spec.root.kept.is_some())?;
             restore_directories(plan)?;
         }
         None => bind(root, root, false)?,
@@ -92,12 +92,13 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
 }
 
 /// Lays what the container writes over its image. Where the upper folder cannot be on this disk, as inside Docker, it is in memory.
-fn overlaid(overlay: &Overlay, root: &Path) -> io::Result<()> {
+/// Files that are kept for the next start are then in a copy of the image.
+fn overlaid(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
     let Overlay { lower, upper } = overlay;
     let layers = |upper: &Path| -> io::Result<()> {
         let (upper, work) = (upper.join("files"), upper.join("work"));
         for path in [&upper, &work] {
-            fs::create_dir(path).map_err(doing("making the container's files"))?;
+            fs::create_dir_all(path).map_err(doing("making the container's files"))?;
         }
         // The merged root has the owner and the mode of the upper one.
         fs::set_permissions(&upper, fs::metadata(lower)?.permissions())?;
@@ -106,7 +107,15 @@ fn overlaid(overlay: &Overlay, root: &Path) -> io::Result<()> {
         mount(Some("overlay"), root, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
             .map_err(doing(format!("laying a container's files over the image {}", lower.display())))
     };
-    if let Err(error) = layers(upper) {
+    let is_earlier_copy = fs::read_dir(root)?.next().is_some();
+    if is_earlier_copy {
+        bind(root, root, false)?;
+    } else if is_kept {
+        if let Err(error) = layers(upper) {
+            tracing::debug!(%error, "a container's files are a copy of its image");
+            copied(lower, root)?;
+        }
+    } else if let Err(error) = layers(upper) {
         tracing::debug!(%error, "a container's files are kept in memory");
         mount(Some("tmpfs"), upper, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some("mode=755"))
             .map_err(doing("mounting memory for a container's files"))?;

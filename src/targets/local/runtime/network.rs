@@ -5,9 +5,12 @@ use super::{
     namespace::{Namespaces, set_sysctls},
     policies, resolver, services,
 };
-use crate::targets::{
-    TargetError,
-    links::{self, Ways},
+use crate::{
+    manifest::compose::HOST_GATEWAY,
+    targets::{
+        TargetError,
+        links::{self, Ways},
+    },
 };
 use std::{
     collections::BTreeSet,
@@ -80,7 +83,8 @@ impl Network {
         .await
         .map_err(broken("making the namespace"))?;
         let (range, prefix) = services::CLUSTER_IPS;
-        link::loopback(&netlink, &[Self::NODE, Self::NAME_SERVER], Some((range, prefix, Self::NODE)))
+        // The hub plays the host of Compose containers too. It has no route out, and refuses each port that is not published.
+        link::loopback(&netlink, &[Self::NODE, Self::NAME_SERVER, HOST_GATEWAY], Some((range, prefix, Self::NODE)))
             .await
             .map_err(broken("setting up the addresses"))?;
         let (pods, prefix) = Self::PODS;
@@ -147,6 +151,12 @@ impl Network {
         *self.names.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(names);
     }
 
+    /// Whether the name of a Service leads to this address.
+    pub(in crate::targets::local) fn has_service_name(&self, address: Ipv4Addr) -> bool {
+        let names = self.names.read().unwrap_or_else(PoisonError::into_inner);
+        names.addresses.iter().any(|(name, addresses)| name.ends_with(".svc.cluster.local") && addresses.contains(&address))
+    }
+
     /// Connects from the node, as a probe does.
     ///
     /// # Errors
@@ -182,7 +192,7 @@ impl Network {
     }
 
     fn is_own(address: Ipv4Addr) -> bool {
-        [Self::NODE, Self::NAME_SERVER].contains(&address)
+        [Self::NODE, Self::NAME_SERVER, HOST_GATEWAY].contains(&address)
     }
 
     /// Keeps what is left of a removed pod until there is more of it, or the network goes: for every pair that is taken away, alone or

@@ -4,7 +4,7 @@ use super::{
     super::{run_directory::remove_cgroup, this_node},
     ContainerSpec, Exit, Mount,
     cgroup::Cgroup,
-    container, log,
+    container, kept, log,
     namespace::Namespaces,
     processes,
     processes::{FreezeError, ProcessInfo},
@@ -101,7 +101,10 @@ fn prepare(spec: ContainerSpec, id: &str, directory: &Path) -> io::Result<Option
     if let Some(parent) = spec.log.parent() {
         fs::create_dir_all(parent)?;
     }
-    let plan = root::build(spec, directory, facts.run_as_user.is_ok(), cgroup.as_ref().map(Cgroup::path))?;
+    let mut plan = root::build(spec, directory, facts.run_as_user.is_ok(), cgroup.as_ref().map(Cgroup::path))?;
+    if let Some(folder) = plan.spec.root.kept.clone() {
+        kept::use_kept_root(&mut plan, directory, &folder)?;
+    }
     fs::write(directory.join("plan.json"), serde_json::to_vec(&plan)?)?;
     fs::create_dir_all(directory.join("joining"))?;
     Ok(cgroup)

@@ -37,7 +37,7 @@ impl Sandbox {
         let taken = network.take(address).ok_or_else(|| {
             TargetError::broken(doing(), io::Error::other(address.map_or("no address is free".into(), |a| format!("{a} is taken"))))
         })?;
-        match Self::tied(network, hostname, taken).await {
+        match Self::tied(network, hostname, taken, address.is_some()).await {
             Ok(sandbox) => Ok(Arc::new(sandbox)),
             Err(error) => {
                 network.give_back(taken);
@@ -46,7 +46,7 @@ impl Sandbox {
         }
     }
 
-    async fn tied(network: &Arc<Network>, hostname: &str, address: Ipv4Addr) -> io::Result<Self> {
+    async fn tied(network: &Arc<Network>, hostname: &str, address: Ipv4Addr, is_fixed: bool) -> io::Result<Self> {
         let (namespaces, netlink) = Namespaces::create(Some(hostname.to_owned()), || {
             set_sysctls(&[
                 // As container engines: any user may listen on port 80, and ping.
@@ -56,6 +56,9 @@ impl Sandbox {
             link::connect()
         })
         .await?;
+        if is_fixed {
+            link::reserve(network.netlink(), address).await?;
+        }
         let index = network.next_link();
         link::tie(network.netlink(), &netlink, &namespaces, index, address, Network::NODE).await?;
         Ok(Self { network: Arc::clone(network), namespaces, address, link: index, removed: AtomicBool::new(false) })
@@ -89,6 +92,16 @@ impl Sandbox {
     /// When the kernel refuses.
     pub async fn unplug(&self) -> io::Result<()> {
         link::unplug(self.network.netlink(), self.link).await
+    }
+
+    /// While it is not reachable, its address is like one that no pod has.
+    pub(in crate::targets::local) async fn set_reachable(&self, is_reachable: bool) -> io::Result<()> {
+        let hub = self.network.netlink();
+        if is_reachable {
+            link::route(hub, self.link, self.address, Network::NODE).await
+        } else {
+            link::forget(hub, self.link, self.address).await
+        }
     }
 
     /// Takes the sandbox off the network; containers are ended by their owner before. The address is free again at once, its

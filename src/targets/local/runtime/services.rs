@@ -1,6 +1,7 @@
 //! Services as packet filter: one table, replaced as a whole in one transaction, so that no packet meets half a change.
 
 use super::{Network, ServiceRule};
+use crate::manifest::compose::HOST_GATEWAY;
 use std::{
     collections::BTreeSet,
     fmt::Write as _,
@@ -19,6 +20,7 @@ pub(super) const CLUSTER_IPS: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 96, 0, 0), 12)
 /// * Endpoints are chosen at random, or by the client's address where it is to stay with one.
 /// * The resolver is reached behind its ClusterIP, as the pods of a cluster's name server are.
 /// * A pod that reaches itself through its Service is answered by way of the node, else it would drop its own address as forged.
+/// * A connection to a published port of a Compose container comes from the host, as in Docker.
 pub(super) fn rules(services: &[ServiceRule], node: Ipv4Addr) -> String {
     let mut map = Vec::new();
     let mut chains = String::new();
@@ -56,6 +58,11 @@ pub(super) fn rules(services: &[ServiceRule], node: Ipv4Addr) -> String {
         let selves: Vec<_> = selves.into_iter().collect();
         format!("  ip saddr . ip daddr {{ {} }} snat to {node}\n", selves.join(", "))
     };
+    let from_host = if places.iter().any(|(_, address, _)| *address == HOST_GATEWAY) {
+        format!("  ct original ip daddr {HOST_GATEWAY} snat to {HOST_GATEWAY}\n")
+    } else {
+        String::new()
+    };
     let (network, prefix) = CLUSTER_IPS;
     // Asking for the state also keeps connection tracking switched on when no Service has endpoints, without which established
     // connections would lose their endpoint.
@@ -73,7 +80,7 @@ pub(super) fn rules(services: &[ServiceRule], node: Ipv4Addr) -> String {
          chain refuse_datagrams {{\n  type filter hook prerouting priority -150\n{datagrams} }}\n \
          chain prerouting {{\n  type nat hook prerouting priority -100\n  jump dispatch\n{names} }}\n \
          chain output {{\n  type nat hook output priority -100\n  jump dispatch\n{names} }}\n \
-         chain postrouting {{\n  type nat hook postrouting priority 100\n{hairpin} }}\n \
+         chain postrouting {{\n  type nat hook postrouting priority 100\n{from_host}{hairpin} }}\n \
          chain refuse_forwarded {{\n  type filter hook prerouting priority 0\n{refuse} }}\n \
          chain refuse_own {{\n  type filter hook output priority 0\n{refuse} }}\n}}\n"
     )

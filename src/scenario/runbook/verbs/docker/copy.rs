@@ -9,20 +9,15 @@ use super::{
         flags::Args,
     },
     containers::{self, Container, Naming},
+    helper::Helper,
 };
-use crate::{
-    base::wait::{Look, Until},
-    manifest::{Object, Place, guard::real},
-    targets::{ContainerRef, TargetError},
-};
+use crate::{manifest::guard::real, targets::ContainerRef};
 use serde_json::{Value, json};
 use std::{
+    fs,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
-
-const TO_START: Duration = Duration::from_secs(60);
 
 struct Transfer {
     local: PathBuf,
@@ -59,22 +54,15 @@ fn in_container(word: &str) -> Option<(&str, &str)> {
 impl Transfer {
     async fn with(&self, call: &Call, container: &Container) -> Result<(), Halt> {
         let path = Path::new(&self.remote);
-        // Docker would keep it. A config file that vanished here could make a wrong procedure pass.
-        if self.is_upload && !path.starts_with("/tmp") && mount_of(container, path).is_none() {
-            return Err(Halt::refused(format!("cp {}", self.remote), "a restart would lose the file here; copy it to a volume or to /tmp"));
-        }
         let has_rights = container.user() == 0 || !self.is_upload;
         if has_rights && container.status().is_running() {
             return self.through(call, &container.reference).await;
         }
         let why = format!("{} is stopped or has a `user`, so only its named volumes can be reached; put the path on one", container.name);
         let pod = pod_with_volume(container, path).ok_or_else(|| Halt::refused(format!("cp {}", self.remote), why))?;
-        call.target.apply(std::slice::from_ref(&pod)).await?;
-        let helper = ContainerRef { namespace: pod.namespace().into(), pod: pod.name().into(), container: "copy".into() };
-        let started = Until::within(TO_START).on(call.target.changes()).met("a pod for the copy", || poll_process(call, &helper)).await;
-        started.map_err(|error| Halt::Here(error.to_string()))?;
-        let copied = self.through(call, &helper).await;
-        call.target.delete(&pod.key(), Some(Duration::ZERO)).await?;
+        let helper = Helper::start(call, &container.reference.namespace, pod).await?;
+        let copied = self.through(call, &helper.container).await;
+        helper.remove(call).await?;
         copied
     }
 
@@ -99,40 +87,44 @@ impl Transfer {
             return Err(Halt::error(format!("the directory {} does not exist", folder.display())));
         }
         let local = if self.local.is_dir() { self.local.join(last_part(&self.remote)) } else { self.local.clone() };
-        let parent = real(local.parent().unwrap_or(&local));
-        if call.scope.set.bound_data_folders().iter().any(|folder| parent.starts_with(real(folder)) || real(&local) == real(folder)) {
+        if is_own_data(call, &local) {
             return Err(Halt::refused("cp", "it would write to the data of your own Redis; copy to another folder"));
         }
-        down(call, container, &self.remote, &local).await
+        down(call, container, &self.remote, &local).await?;
+
+        // Docker keeps the time of a file, by which a script may tell a stale backup.
+        let stat = shell(call, container, r#"[ -f "$1" ] && stat -c %Y "$1""#, [&self.remote, ""], b"").await?;
+        let Ok(seconds) = String::from_utf8_lossy(&stat.stdout).trim().parse() else { return Ok(()) };
+        let dated = fs::File::open(&local).and_then(|file| file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)));
+        dated.map_err(|error| Halt::error(format!("{}: {error}", local.display())))
     }
 }
 
-pub(super) fn mount_of<'c>(container: &'c Container, path: &Path) -> Option<&'c Value> {
+/// Whether a path of this machine is in a folder that holds the data of the user's own Redis.
+pub(super) fn is_own_data(call: &Call, path: &Path) -> bool {
+    let path = resolved(path);
+    call.scope.set.bound_data_folders().iter().any(|folder| path.starts_with(real(folder)))
+}
+
+/// The path without links, also if its last parts do not exist.
+pub(super) fn resolved(path: &Path) -> PathBuf {
+    let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(path);
+    real(existing).join(path.strip_prefix(existing).unwrap_or(path)).components().collect()
+}
+
+fn mount_of<'c>(container: &'c Container, path: &Path) -> Option<&'c Value> {
     let mounts = list(&container.service.json, "/spec/template/spec/containers/0/volumeMounts").iter();
     mounts.filter(|mount| path.starts_with(text(mount, "/mountPath"))).max_by_key(|mount| text(mount, "/mountPath").len())
 }
 
-/// An idle pod that mounts the claim which holds this path; `None` if no claim does.
-fn pod_with_volume(container: &Container, path: &Path) -> Option<Object> {
-    static COPIES: AtomicU64 = AtomicU64::new(1);
+/// The `spec` of a pod that mounts the claim which holds this path; `None` if no claim does.
+fn pod_with_volume(container: &Container, path: &Path) -> Option<Value> {
     let spec = &container.service.json["spec"]["template"]["spec"];
     let mount = mount_of(container, path)?;
     let volume =
         list(spec, "/volumes").iter().find(|volume| volume["name"] == mount["name"] && volume["persistentVolumeClaim"].is_object())?;
-    let name = format!("docker-cp-{}", COPIES.fetch_add(1, Ordering::Relaxed));
-    let pod = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name, "namespace": container.reference.namespace },
-        "spec": {
-            "nodeName": container.pod["spec"]["nodeName"], "securityContext": { "runAsUser": 0 }, "volumes": [volume],
-            "containers": [{ "name": "copy", "image": spec["containers"][0]["image"], "command": ["sleep", "300"], "volumeMounts": [mount] }],
-        },
-    });
-    Some(Object::made(pod, Place::default()))
-}
-
-async fn poll_process(call: &Call, container: &ContainerRef) -> Result<Look<()>, TargetError> {
-    match call.target.process(container).await {
-        Err(missing @ TargetError::Missing(_)) => Ok(Look::NotYet(missing.to_string())),
-        process => process.map(|_| Look::Ready(())),
-    }
+    Some(json!({
+        "nodeName": container.pod["spec"]["nodeName"], "securityContext": { "runAsUser": 0 }, "volumes": [volume],
+        "containers": [{ "image": spec["containers"][0]["image"], "volumeMounts": [mount] }],
+    }))
 }

@@ -1,135 +1,270 @@
-//! `stop`, `start` and `restart`. As in Docker, a container keeps its address and its anonymous volumes.
+//! `stop`, `kill`, `start`, `restart` and `up`. A stopped container keeps its files and its volumes.
 
 use super::{
     super::{Call, Halt, flags::Args},
     containers::{self, Container, Naming},
-    copy::mount_of,
+    dependencies::{extended, in_order, needs, restarts_with},
 };
 use crate::{
     base::{
         assumption::{Assumption, Effect},
         wait::{Look, Until},
     },
-    manifest::Roles,
-    survival::{
-        fault::{FaultError, grace_period, key_of, terminate_container},
-        own_files,
-    },
-    targets::{ContainerRef, TargetError, status::ContainerStatus},
+    manifest::{Object, Roles, compose::Condition},
+    survival::fault::{FaultError, await_container, grace_period, start_container, stop_container, terminate_container},
+    targets::{Order, TargetError, status::ContainerStatus},
 };
 use futures::future::try_join_all;
-use std::{path::Path, time::Duration};
+use serde_json::json;
+use std::time::Duration;
 
-/// How long the status of a pod may take to show a stop or a start.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a container may take to be created, to start or to be removed.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a service may take to become healthy or to complete.
+const TO_MEET_CONDITION: Duration = Duration::from_secs(120);
 /// How long a server that has started may take to open its port.
 const TO_LISTEN: Duration = Duration::from_secs(5);
 
+/// How a container is ended.
+#[derive(Clone, Copy)]
+pub(super) enum Ending {
+    Kill,
+    /// SIGTERM, then SIGKILL after this time or else after its `stop_grace_period`.
+    Stop(Option<Duration>),
+}
+
+impl Ending {
+    pub(super) fn of(args: &Args) -> Result<Self, Halt> {
+        let seconds = args.number("timeout")?.or(args.number("time")?);
+        // Below zero, Docker waits without a limit.
+        Ok(Self::Stop(seconds.map(|seconds| Duration::from_secs(u32::try_from(seconds).unwrap_or(u32::MAX).into()))))
+    }
+
+    fn grace(self, container: &Container) -> Option<Duration> {
+        match self {
+            Self::Kill => None,
+            Self::Stop(timeout) => Some(timeout.unwrap_or_else(|| grace_period(&container.pod))),
+        }
+    }
+}
+
 pub(super) async fn stop(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
+    let ending = Ending::of(args)?;
+    if naming == Naming::Services {
+        let services = selected(call, args).await?;
+        return stop_services(call, services, ending).await;
+    }
     let containers = containers::chosen(call, naming, args).await?;
-    record_stop(call, &containers, args).await?;
-    try_join_all(containers.iter().map(|container| stop_one(call, container, args))).await.map(drop)
+    stop_all(call, &containers, ending).await?;
+    print_names(call, &containers).await
+}
+
+/// A container that Docker kills is not restarted, whatever its policy.
+pub(super) async fn kill(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
+    if let Some(signal) = args.one("signal").filter(|signal| !["KILL", "SIGKILL", "9"].contains(&signal.to_uppercase().as_str())) {
+        return Err(Halt::refused(format!("kill --signal {signal}"), "only SIGKILL is supported; for SIGTERM use `stop`"));
+    }
+    if naming == Naming::Services {
+        let services = selected(call, args).await?;
+        let containers = containers::of(call, &services).await?;
+        return stop_all(call, &containers, Ending::Kill).await;
+    }
+    let containers = containers::chosen(call, naming, args).await?;
+    if let Some(stopped) = containers.iter().find(|container| !container.status().is_running()) {
+        return Err(Halt::error(format!("cannot kill container {}: it is not running", stopped.name)));
+    }
+    stop_all(call, &containers, Ending::Kill).await?;
+    print_names(call, &containers).await
 }
 
 pub(super) async fn start(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let mut containers = containers::chosen(call, naming, args).await?;
-    containers.retain(|container| !container.status().is_running());
-    call.lifecycle.started = references(&containers);
-    try_join_all(containers.iter().map(|container| start_one(call, container))).await.map(drop)
-}
-
-pub(super) async fn restart(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let containers = containers::chosen(call, naming, args).await?;
-    record_stop(call, &containers, args).await?;
-    call.lifecycle.started = references(&containers);
-    try_join_all(containers.iter().map(|container| restart_one(call, container, args))).await.map(drop)
-}
-
-/// Records which containers stop, and how that differs from Docker.
-async fn record_stop(call: &mut Call, containers: &[Container], args: &Args) -> Result<(), Halt> {
-    call.lifecycle.stopped = references(containers);
-    for container in containers.iter().filter(|container| container.status().is_running()) {
-        // A procedure may have written these files for its later steps.
-        let lost =
-            own_files::lost_at_restart(call.target.as_ref(), &call.scope.set, &container.service, &container.reference, Effect::Narrows)
-                .await?;
-        call.applied.assumed.extend(lost);
+    if naming == Naming::Containers {
+        let containers = containers::chosen(call, naming, args).await?;
+        start_all(call, &containers, Order::Start).await?;
+        return print_names(call, &containers).await;
     }
-    // Without a name, Compose means every service.
-    for service in call.scope.not_started.iter().filter(|_| args.words.is_empty()).filter_map(|key| call.scope.set.get(key)) {
-        let why = "was not stopped or restarted with the others; add it to `start` in the config file, or name the services";
-        call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
+
+    let services = extended(selected(call, args).await?, &containers::services(call).await?, needs);
+    if containers::of(call, &services).await?.is_empty() {
+        return Err(Halt::error("the service has no container to start; `docker compose up -d` creates one"));
+    }
+    for group in in_order(services) {
+        await_conditions(call, &group).await?;
+        let containers = containers::of(call, &group).await?;
+        start_all(call, &containers, Order::Start).await?;
     }
     Ok(())
 }
 
-fn references(containers: &[Container]) -> Vec<ContainerRef> {
-    containers.iter().map(|container| container.reference.clone()).collect()
-}
-
-async fn stop_one(call: &Call, container: &Container, args: &Args) -> Result<(), Halt> {
-    if let Some(file) = config_on_no_volume(call, container) {
-        return Err(Halt::Refused(format!("{} would lose changes to {file} here, which Docker keeps; put it on a volume", container.name)));
+pub(super) async fn restart(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
+    let ending = Ending::of(args)?;
+    if naming == Naming::Containers {
+        let containers = containers::chosen(call, naming, args).await?;
+        restart_all(call, &containers, ending).await?;
+        return print_names(call, &containers).await;
     }
-    call.target.suspend_restarts(&container.reference, true).await?;
-    terminate(call, container, args).await?;
-    await_status(call, container, "stop", |status| !status.is_running()).await
+
+    let mut services = selected(call, args).await?;
+    if !args.is("no-deps", false)? {
+        services = extended(services, &containers::services(call).await?, |service, other| restarts_with(other, service));
+    }
+    for group in in_order(services) {
+        let containers = containers::of(call, &group).await?;
+        restart_all(call, &containers, ending).await?;
+    }
+    Ok(())
 }
 
-/// A file of settings that a restart would reset. A procedure that has spoilt it, as by `CONFIG REWRITE`, would then pass.
-fn config_on_no_volume(call: &Call, container: &Container) -> Option<String> {
-    let roles = Roles::of(&call.scope.set);
-    let config = &roles.servers().find(|server| server.id.workload == container.service.key())?.config;
-    let missing = config.missing.iter().map(|(file, _)| file);
-    let mut files = config.files.iter().chain(missing).map(String::as_str).chain(config.value("aclfile"));
-    files.find(|file| file.starts_with('/') && mount_of(container, Path::new(file)).is_none()).map(str::to_owned)
-}
+pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
+    let named = selected(call, args).await?;
+    let mut recreated = Vec::new();
+    if args.is("force-recreate", false)? {
+        stop_services(call, named.clone(), Ending::of(args)?).await?;
+        recreated.clone_from(&named);
+    }
 
-async fn start_one(call: &Call, container: &Container) -> Result<(), Halt> {
-    call.target.suspend_restarts(&container.reference, false).await?;
-    await_start(call, container).await
-}
+    let has_dependencies = !args.is("no-deps", false)?;
+    let services = if has_dependencies { extended(named, &containers::services(call).await?, needs) } else { named };
+    bring_up(call, services.clone(), &recreated, has_dependencies).await?;
 
-async fn restart_one(call: &Call, container: &Container, args: &Args) -> Result<(), Halt> {
-    match stop_one(call, container, args).await {
-        Ok(()) => start_one(call, container).await,
-        // A real kubelet starts it again by itself.
-        Err(Halt::Target(TargetError::Unsupported(_))) => {
-            terminate(call, container, args).await?;
-            await_start(call, container).await
+    if args.is("wait", false)? {
+        for container in containers::of(call, &services).await? {
+            await_condition(call, &container, Condition::Healthy).await?;
         }
-        Err(halt) => Err(halt),
     }
+    Ok(())
 }
 
-async fn terminate(call: &Call, container: &Container, args: &Args) -> Result<(), Halt> {
-    let grace = match args.number("timeout")?.or(args.number("time")?) {
-        // Below zero, Docker waits without a limit.
-        Some(seconds) => Duration::from_secs(u32::try_from(seconds).unwrap_or(u32::MAX).into()),
-        None => grace_period(&container.pod),
-    };
-    match terminate_container(call.target.as_ref(), &container.reference, grace).await {
-        Ok(_) | Err(FaultError::Target(TargetError::Missing(_))) => Ok(()),
-        Err(error) => Err(Halt::Here(format!("{} cannot be stopped: {error}", container.name))),
+/// Starts the services in order, and creates the containers that they lack.
+pub(super) async fn bring_up(call: &mut Call, services: Vec<Object>, recreated: &[Object], awaits_conditions: bool) -> Result<(), Halt> {
+    for group in in_order(services) {
+        if awaits_conditions {
+            await_conditions(call, &group).await?;
+        }
+        for service in &group {
+            let containers = containers::of(call, std::slice::from_ref(service)).await?;
+            let is_recreated = recreated.iter().any(|other| other.key() == service.key());
+            if containers.is_empty() {
+                create(call, service).await?;
+            } else {
+                start_all(call, &containers, if is_recreated { Order::Recreate } else { Order::Start }).await?;
+            }
+        }
     }
+    Ok(())
 }
 
-async fn await_status(call: &Call, container: &Container, verb: &str, is_done: impl Fn(&ContainerStatus<'_>) -> bool) -> Result<(), Halt> {
-    let until = Until::within(TIMEOUT).on(call.target.changes());
-    let done = until.met(format!("{} to {verb}", container.name), || poll_status(call, container, &is_done)).await;
-    done.map_err(|error| Halt::Here(error.to_string()))
+/// The services that the arguments name, or else all. It records those that the config file keeps out of all.
+pub(super) async fn selected(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {
+    for service in call.scope.not_started.iter().filter(|_| args.words.is_empty()).filter_map(|key| call.scope.set.get(key)) {
+        let why = "was not stopped or restarted with the others; add it to `start` in the config file, or name the services";
+        call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
+    }
+    containers::services_named(call, &args.words).await
 }
 
-async fn poll_status(call: &Call, container: &Container, is_done: &impl Fn(&ContainerStatus<'_>) -> bool) -> Result<Look<()>, TargetError> {
-    let pod = call.target.get(&key_of(&container.pod)).await?.unwrap_or_default();
-    let status = ContainerStatus::of(&pod, &container.reference.container);
-    Ok(if is_done(&status) { Look::Ready(()) } else { Look::NotYet(format!("{:?}", status.state)) })
+/// Stops each service before those that it depends on.
+pub(super) async fn stop_services(call: &mut Call, services: Vec<Object>, ending: Ending) -> Result<(), Halt> {
+    for group in in_order(services).into_iter().rev() {
+        let containers = containers::of(call, &group).await?;
+        stop_all(call, &containers, ending).await?;
+    }
+    Ok(())
 }
 
-/// Docker is slow enough for Redis to listen before the next command of a runbook comes. So this waits for its port too.
-async fn await_start(call: &Call, container: &Container) -> Result<(), Halt> {
+pub(super) async fn stop_all(call: &mut Call, containers: &[Container], ending: Ending) -> Result<(), Halt> {
+    call.lifecycle.stopped.extend(containers.iter().map(|container| container.reference.clone()));
+    let target = call.target.as_ref();
+    try_join_all(containers.iter().map(|container| stop_container(target, &container.reference, ending.grace(container)))).await?;
+    Ok(())
+}
+
+async fn start_all(call: &mut Call, containers: &[Container], order: Order) -> Result<(), Halt> {
+    call.lifecycle.started.extend(containers.iter().map(|container| container.reference.clone()));
+    let call = &*call;
+    try_join_all(containers.iter().map(|container| start_container(call.target.as_ref(), &container.reference, order))).await?;
+    try_join_all(containers.iter().map(|container| await_port(call, container))).await.map(drop)
+}
+
+async fn restart_all(call: &mut Call, containers: &[Container], ending: Ending) -> Result<(), Halt> {
+    match stop_all(call, containers, ending).await {
+        Err(Halt::Target(TargetError::Unsupported(_))) => {
+            for container in containers {
+                call.applied.assumed.extend(container.service.files_lost_on_cluster(Effect::Helps));
+                restart_on_cluster(call, container, ending).await?;
+            }
+        }
+        stopped => stopped?,
+    }
+    start_all(call, containers, Order::Start).await
+}
+
+/// The kubelet of a cluster starts the container again by itself.
+async fn restart_on_cluster(call: &Call, container: &Container, ending: Ending) -> Result<(), Halt> {
+    let target = call.target.as_ref();
+    match terminate_container(target, &container.reference, ending.grace(container).unwrap_or_default()).await {
+        Ok(_) | Err(FaultError::Target(TargetError::Missing(_))) => {}
+        Err(error) => return Err(error.into()),
+    }
     let before = container.status().id;
-    await_status(call, container, "start", |status| status.id != before).await?;
+    Ok(await_container(target, &container.reference, "start", TIMEOUT, |status| status.id != before).await?)
+}
+
+async fn create(call: &Call, service: &Object) -> Result<(), Halt> {
+    let replicas = &service.json["spec"]["replicas"];
+    call.target.patch(&service.key(), &json!({ "spec": { "replicas": replicas } })).await?;
+
+    let is_created = |status: ContainerStatus<'_>| !status.id.is_empty() || status.obstacle(true, 0).is_some();
+    let poll = || async {
+        let pods = containers::pods_of(call, service).await?;
+        let count = pods.iter().filter(|pod| is_created(ContainerStatus::only(pod))).count();
+        Ok(if *replicas == count { Look::Ready(()) } else { Look::NotYet(format!("it has {count} of {replicas}")) })
+    };
+    let created =
+        Until::within(TIMEOUT).on(call.target.changes()).met::<_, FaultError, _>(format!("the containers of {}", service.subject()), poll);
+    created.await?;
+
+    for container in containers::of(call, std::slice::from_ref(service)).await? {
+        await_port(call, &container).await?;
+    }
+    Ok(())
+}
+
+/// Waits for what these services ask of those that they depend on.
+pub(super) async fn await_conditions(call: &Call, services: &[Object]) -> Result<(), Halt> {
+    let all = containers::all(call).await?;
+    for (name, dependency) in services.iter().filter_map(Object::life).flat_map(|life| life.depends_on) {
+        for container in all.iter().filter(|container| container.service.written_name() == name) {
+            await_condition(call, container, dependency.condition).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn await_condition(call: &Call, container: &Container, condition: Condition) -> Result<(), Halt> {
+    let has_ended = |status: &ContainerStatus<'_>| !status.is_running();
+    let is_decided = |status: &ContainerStatus<'_>| match condition {
+        Condition::Started => true,
+        Condition::Healthy => status.ready || has_ended(status),
+        Condition::Completed => has_ended(status),
+    };
+    match await_container(call.target.as_ref(), &container.reference, "meet its condition", TO_MEET_CONDITION, is_decided).await {
+        Err(FaultError::Unproved(_)) if condition == Condition::Healthy => {
+            return Err(Halt::error(format!("container {} is unhealthy", container.name)));
+        }
+        decided => decided?,
+    }
+
+    let pod = container.current_pod(call).await?;
+    let status = ContainerStatus::of(&pod, &container.reference.container);
+    match status.exit().or(status.last_exit).filter(|_| condition != Condition::Started && has_ended(&status)) {
+        Some(exit) if exit.code != 0 => Err(Halt::error(format!("container {} exited ({})", container.name, exit.code))),
+        _ => Ok(()),
+    }
+}
+
+/// Docker is slow enough for Redis to listen before the next command of a runbook comes.
+async fn await_port(call: &Call, container: &Container) -> Result<(), Halt> {
     let roles = Roles::of(&call.scope.set);
     let port = roles.servers().find(|server| server.id.workload == container.service.key()).map(|server| server.port);
     let Some(port) = port else { return Ok(()) };
@@ -145,4 +280,11 @@ async fn poll_port(call: &Call, container: &Container, port: u16) -> Result<Look
     // `0A` is the state of a socket that listens.
     let listens = String::from_utf8_lossy(&sockets).lines().any(|line| line.contains(&format!(":{port:04X} ")) && line.contains(" 0A "));
     Ok(if listens { Look::Ready(()) } else { Look::NotYet(format!("port {port} is closed")) })
+}
+
+pub(super) async fn print_names(call: &Call, containers: &[Container]) -> Result<(), Halt> {
+    for container in containers {
+        call.line(&container.name).await?;
+    }
+    Ok(())
 }

@@ -1,53 +1,129 @@
 //! `docker` and `docker compose` for the services of a scenario. No call reaches a Docker daemon.
 
+mod binds;
 mod containers;
 mod copy;
+mod dependencies;
+mod exec;
+mod helper;
 mod lifecycle;
+mod ps;
+mod removal;
+mod run;
 
-use super::{Call, Halt, Tag, exec::ended, flags::Args};
-use crate::manifest::Object;
-use containers::{Container, Naming};
+use super::{Call, Halt, flags::Args};
+use crate::{manifest::Object, survival::fault::FaultError};
+use containers::Naming;
 use std::path::Path;
 
-const SUPPORTED: &str = "a procedure can use exec, restart, stop, start, cp, logs and `compose ps -q`";
 /// Every verb with its flags.
 pub(super) const VERBS: &[(&str, &str)] = &[
     ("exec", "interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= index="),
+    ("run", "rm name= no-deps interactive|i tty|t no-TTY|T no-tty env|e= workdir|w= user|u= entrypoint= volume|v= volumes-from= network="),
     ("logs", "tail|n= no-color no-log-prefix index="),
     ("cp", "quiet|q index="),
+    ("ps", "quiet|q all|a services status= filter|f= format="),
     ("stop", "timeout|t= time="),
+    ("kill", "signal|s="),
     ("start", ""),
     ("restart", "timeout|t= time= no-deps"),
-    ("ps", "quiet|q all|a"),
+    ("rm", "force|f stop|s volumes|v"),
+    ("up", "detach|d wait no-deps force-recreate no-recreate no-build remove-orphans timeout|t="),
+    ("down", "volumes|v remove-orphans timeout|t="),
 ];
 /// The flags between `docker compose` and its verb.
 pub(super) const COMPOSE_FLAGS: &str = "file|f= project-name|p= env-file= profile= ansi= progress=";
-/// A host name follows these words of a command.
-const BEFORE_HOSTS: [&str; 3] = ["-h", "replicaof", "slaveof"];
 
-/// Runs a call of `docker`.
-pub(super) async fn run(call: &mut Call, words: &[String]) -> Result<(), Halt> {
-    match words {
-        [first, rest @ ..] if first == "compose" => compose(call, rest).await,
-        [first, rest @ ..] if first == "container" => dispatch(call, Naming::Containers, "docker", rest).await,
-        _ => dispatch(call, Naming::Containers, "docker", words).await,
+/// A call whose words are supported.
+struct Command {
+    naming: Naming,
+    program: &'static str,
+    /// The flags of `docker compose` itself.
+    project: Args,
+    verb: String,
+    args: Args,
+}
+
+impl Command {
+    fn parse(is_compose: bool, words: &[String]) -> Result<Self, Halt> {
+        let (naming, words) = match words {
+            _ if is_compose => (Naming::Services, words),
+            [first, rest @ ..] if first == "compose" => (Naming::Services, rest),
+            [first, rest @ ..] if first == "container" => (Naming::Containers, rest),
+            _ => (Naming::Containers, words),
+        };
+        let (program, project) = match naming {
+            Naming::Services if words != ["--version"] => {
+                ("docker compose", Args::of_docker("docker compose", words, COMPOSE_FLAGS, true)?)
+            }
+            Naming::Services => ("docker compose", Args::of_words(words)),
+            Naming::Containers => ("docker", Args::of_words(words)),
+        };
+
+        let (verb, rest) = project.words.split_first().ok_or_else(|| unknown(program))?;
+        let name = format!("{program} {verb}");
+        let args = match VERBS.iter().find(|(known, _)| *known == verb.as_str()) {
+            Some((known, _)) if naming == Naming::Containers && ["up", "down"].contains(known) => return Err(unknown(&name)),
+            Some((known, flags)) => Args::of_docker(&name, rest, flags, ["exec", "run"].contains(known))?,
+            None if ["version", "--version"].contains(&verb.as_str()) => Args::default(),
+            None => return Err(unknown(&name)),
+        };
+        if verb == "up" && !args.is("detach", false)? && !args.is("wait", false)? {
+            return Err(Halt::refused(name, "it would not return; add `-d`"));
+        }
+        Ok(Self { naming, program, verb: verb.clone(), args, project: project.clone() })
     }
 }
 
-/// Runs a call of `docker compose`. It must be about the project of the scenario.
-pub(super) async fn compose(call: &mut Call, words: &[String]) -> Result<(), Halt> {
-    let args = Args::of_docker("docker compose", words, COMPOSE_FLAGS, true)?;
-    let objects = &call.scope.set.objects;
-    if let Some(project) = objects.iter().find_map(Object::project_name) {
-        if let Some(other) = args.one("project-name").filter(|name| *name != project) {
-            let why = format!("the project of this scenario is {project}; set `name: {other}` in its Compose file");
-            return Err(Halt::refused(format!("docker compose -p {other}"), why));
-        }
-        if let Some(other) = args.all("file").find(|file| !is_file_of(objects, Path::new(file))) {
-            return Err(Halt::refused(format!("docker compose -f {other}"), "the scenario does not run this file; add it to `manifests`"));
-        }
+fn unknown(command: &str) -> Halt {
+    let verbs: Vec<&str> = VERBS.iter().map(|(verb, _)| *verb).collect();
+    Halt::refused(command, format!("a procedure can use {}", verbs.join(", ")))
+}
+
+/// Why these words of a script would be refused. A word with a variable may stand for anything.
+pub(in crate::scenario::runbook) fn refusal(is_compose: bool, words: &[String]) -> Option<String> {
+    match Command::parse(is_compose, words) {
+        Err(Halt::Refused(reason)) if !reason.contains('$') => Some(reason.replacen("was refused", "is not supported", 1)),
+        _ => None,
     }
-    dispatch(call, Naming::Services, "docker compose", &args.words).await
+}
+
+/// Runs a call of `docker`, or of `docker-compose`.
+pub(super) async fn carry_out(call: &mut Call, is_compose: bool, words: &[String]) -> Result<(), Halt> {
+    let Command { naming, program, project, verb, args } = Command::parse(is_compose, words)?;
+    if !call.scope.set.objects.iter().any(Object::is_of_compose) {
+        return Err(Halt::refused(format!("{program} {verb}"), "the scenario runs no Compose project; use `kubectl`"));
+    }
+    require_own_project(&call.scope.set.objects, &project)?;
+
+    match verb.as_str() {
+        "exec" => exec::exec(call, naming, &args).await,
+        "run" => Box::pin(run::run(call, naming, &args)).await,
+        "logs" => logs(call, naming, &args).await,
+        "cp" => copy::run(call, naming, &args).await,
+        "ps" => ps::run(call, naming, &args).await,
+        "stop" => lifecycle::stop(call, naming, &args).await,
+        "kill" => lifecycle::kill(call, naming, &args).await,
+        "start" => Box::pin(lifecycle::start(call, naming, &args)).await,
+        "restart" => Box::pin(lifecycle::restart(call, naming, &args)).await,
+        "up" => Box::pin(lifecycle::up(call, &args)).await,
+        "rm" => Box::pin(removal::rm(call, naming, &args)).await,
+        "down" => Box::pin(removal::down(call, &args)).await,
+        // Scripts ask for the version to choose between `docker compose` and `docker-compose`.
+        _ => call.line(format!("{program} of redis-conformance")).await,
+    }
+}
+
+fn require_own_project(objects: &[Object], flags: &Args) -> Result<(), Halt> {
+    let Some(project) = objects.iter().find_map(Object::project_name) else { return Ok(()) };
+    if let Some(other) = flags.one("project-name").filter(|name| *name != project) {
+        let why = format!("the project of this scenario is {project}; set `name: {other}` in its Compose file");
+        return Err(Halt::refused(format!("docker compose -p {other}"), why));
+    }
+    if let Some(other) = flags.all("file").find(|file| !is_file_of(objects, Path::new(file))) {
+        return Err(Halt::refused(format!("docker compose -f {other}"), "the scenario does not run this file; add it to `manifests`"));
+    }
+    Ok(())
 }
 
 /// Only names are compared: a runbook has the paths of its server.
@@ -55,65 +131,13 @@ fn is_file_of(objects: &[Object], file: &Path) -> bool {
     objects.iter().flat_map(Object::compose_files).any(|own| own.file_name() == file.file_name())
 }
 
-async fn dispatch(call: &mut Call, naming: Naming, program: &str, words: &[String]) -> Result<(), Halt> {
-    let (verb, rest) = words.split_first().ok_or_else(|| Halt::refused(program, SUPPORTED))?;
-    let command = format!("{program} {verb}");
-    if !call.scope.set.objects.iter().any(Object::is_of_compose) {
-        return Err(Halt::refused(command, "the scenario runs no Compose project; use `kubectl`"));
-    }
-    let flags = VERBS.iter().find(|(name, _)| *name == verb.as_str()).map_or("", |(_, flags)| *flags);
-    let args = || Args::of_docker(&command, rest, flags, verb == "exec");
-    match verb.as_str() {
-        "exec" => exec(call, naming, &args()?).await,
-        "logs" => logs(call, naming, &args()?).await,
-        "cp" => copy::run(call, naming, &args()?).await,
-        "stop" => lifecycle::stop(call, naming, &args()?).await,
-        "start" => lifecycle::start(call, naming, &args()?).await,
-        "restart" => lifecycle::restart(call, naming, &args()?).await,
-        "ps" if naming == Naming::Services => names(call, &args()?).await,
-        // Scripts ask for it to choose between `docker compose` and `docker-compose`.
-        "version" | "--version" => call.line(format!("{program} of redis-conformance")).await,
-        _ => Err(Halt::refused(&command, SUPPORTED)),
-    }
-}
-
-async fn exec(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let words = args.words.split_first().filter(|(_, command)| !command.is_empty());
-    let (name, command) = words.ok_or_else(|| Halt::error("exec needs a container and a command"))?;
-    let container = containers::named(call, naming, name, args).await?.remove(0);
-    if !container.status().is_running() {
-        return Err(Halt::error(format!("container {} is not running", container.name)));
-    }
-    let mut words = exec_prefix(&container, args)?;
-    let stdin = if args.is("interactive", naming == Naming::Services)? { call.all_input().await? } else { Vec::new() };
-    for word in command {
-        let is_host = words.last().is_some_and(|before| BEFORE_HOSTS.contains(&before.to_lowercase().as_str()));
-        // A host whose name Kubernetes does not allow has a substitute here.
-        let service = call.scope.set.of_kind("Service").find(|service| is_host && service.written_name() == word);
-        words.push(service.map_or(word.as_str(), Object::name));
-    }
-    let output = call.target.exec(&container.reference, &words, &stdin).await?;
-    call.out(output.stdout).await?;
-    call.say(Tag::Err, output.stderr).await?;
-    ended(output.code).map_err(|halt| Halt::Silent(halt.code()))
-}
-
-/// The words before a command that give it its folder and its variables.
-fn exec_prefix<'a>(container: &Container, args: &'a Args) -> Result<Vec<&'a str>, Halt> {
-    if let Some(user) = args.one("user").filter(|user| user.replace("root", "0") != container.user().to_string()) {
-        return Err(Halt::refused(format!("exec --user {user}"), "a command runs only as the user of its service; leave the flag out"));
-    }
-    let mut words = Vec::new();
-    if let Some(folder) = args.one("workdir") {
-        words.extend(["sh", "-c", r#"cd "$0" && exec "$@""#, folder]);
-    }
-    for variable in args.all("env") {
-        if !variable.contains('=') {
-            return Err(Halt::refused(format!("exec --env {variable}"), format!("it needs a value; write {variable}=\"${variable}\"")));
+impl From<FaultError> for Halt {
+    fn from(error: FaultError) -> Self {
+        match error {
+            FaultError::Target(error) => error.into(),
+            other => Self::Here(other.to_string()),
         }
-        words.extend(["env", variable]);
     }
-    Ok(words)
 }
 
 async fn logs(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
@@ -133,19 +157,6 @@ async fn logs(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
         let prefix = if has_prefix { format!("{}  | ", container.name) } else { String::new() };
         let shown: String = log.lines().skip(count.saturating_sub(tail)).flat_map(|line| [prefix.as_str(), line, "\n"]).collect();
         call.out(shown).await?;
-    }
-    Ok(())
-}
-
-/// `docker compose ps -q`. The name of a container serves as its id.
-async fn names(call: &Call, args: &Args) -> Result<(), Halt> {
-    if !args.is("quiet", false)? {
-        return Err(Halt::refused("docker compose ps", SUPPORTED));
-    }
-    for container in containers::chosen(call, Naming::Services, args).await? {
-        if args.is("all", false)? || container.status().is_running() {
-            call.line(container.name).await?;
-        }
     }
     Ok(())
 }

@@ -75,6 +75,7 @@ pub(super) fn specification(
         files: image.files.clone(),
         directories: image.directories.clone(),
         read_only: context["readOnlyRootFilesystem"] == true,
+        kept: None,
     };
     for (path, content) in network_files(pod, &hostname).into_iter().chain(namespace_file(store, pod)) {
         root.files.insert(PathBuf::from(path), (content.into_bytes(), 0o644, 0, 0));

@@ -1,5 +1,6 @@
 //! One container of a pod: started, watched, ended, started again.
 
+mod docker;
 mod hooks;
 
 use super::{
@@ -15,7 +16,10 @@ use super::{
     start,
     status::{Container, Ended, State},
 };
-use crate::{base::wait::pause, targets::ContainerRef};
+use crate::{
+    base::wait::pause,
+    targets::{ContainerRef, Order, status::LEFT_STOPPED},
+};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
@@ -49,16 +53,30 @@ impl Worker {
             // It ran before its node lost power.
             restarts += 1;
         }
+        if role == Role::Main && !self.await_first_start(name, &mut stop).await {
+            return;
+        }
+        let mut is_left_stopped = false;
         while stop.borrow().is_none() {
             if let Some(ended) = ended_at {
-                if !self.await_restart(name, &mut backoff, ended, &mut stop).await {
+                let restarts_again = if is_left_stopped {
+                    self.await_order_to_start(name, &mut stop).await
+                } else {
+                    self.await_restart(name, &mut backoff, ended, &mut stop).await
+                };
+                if !restarts_again {
                     return;
                 }
                 restarts += 1;
             }
-            let Some(ended) = self.once(spec, role, restarts, &mut stop).await else { return };
+            let Some(mut ended) = self.once(spec, role, restarts, &mut stop).await else { return };
             ended_at = Some(Instant::now());
             let code = ended.code;
+            let is_by_itself = self.order_for(name).is_none() && stop.borrow().is_none();
+            is_left_stopped = role == Role::Main && is_by_itself && self.policy_leaves_stopped(code);
+            if is_left_stopped {
+                ended.message = LEFT_STOPPED.to_owned();
+            }
             self.change(name, |status| {
                 status.state = State::Terminated(ended);
                 (status.ready, status.started) = (role == Role::Init && code == 0, false);
@@ -75,22 +93,66 @@ impl Worker {
         }
     }
 
-    /// Waits for the end of the back-off, or of a suspension of restarts; `false` if the pod is stopped meanwhile.
-    async fn await_restart(&self, name: &str, backoff: &mut Backoff, ended: Instant, stop: &mut Stop) -> bool {
-        let container = ContainerRef { namespace: self.key.namespace.clone(), pod: self.key.name.clone(), container: name.to_owned() };
-        let mut suspended = self.cluster.suspended.subscribe();
+    /// Waits for the services that it depends on. A stop outlasts a reboot. `false` if the pod is stopped meanwhile.
+    async fn await_first_start(&self, name: &str, stop: &mut Stop) -> bool {
         tokio::select! {
             biased;
-            _ = suspended.wait_for(|all| all.contains(&container)) => {}
+            () = self.await_dependencies() => {}
+            _ = stop.wait_for(Option::is_some) => return false,
+        }
+        self.order_for(name).is_none() || self.await_order_to_start(name, stop).await
+    }
+
+    /// Waits for the end of the back-off, unless there is an order for the container; `false` if the pod is stopped meanwhile.
+    async fn await_restart(&self, name: &str, backoff: &mut Backoff, ended: Instant, stop: &mut Stop) -> bool {
+        let container = self.reference(name);
+        let mut orders = self.cluster.orders.subscribe();
+        tokio::select! {
+            biased;
+            _ = orders.wait_for(|all| all.contains_key(&container)) => {}
             goes_on = self.back_off(name, backoff, ended, stop) => {
                 backoff.restarted(ended);
                 return goes_on;
             }
         }
-        tokio::select! {
-            _ = suspended.wait_for(|all| !all.contains(&container)) => true,
-            _ = stop.wait_for(Option::is_some) => false,
+        self.await_order_to_start(name, stop).await
+    }
+
+    /// Keeps the container stopped and off the network until it is told to start; `false` if the pod is stopped meanwhile.
+    async fn await_order_to_start(&self, name: &str, stop: &mut Stop) -> bool {
+        let container = self.reference(name);
+        let is_start = |order: &Order| *order != Order::Stop;
+        if !self.order_for(name).as_ref().is_some_and(is_start) {
+            self.set_reachable(false).await;
+            let mut orders = self.cluster.orders.subscribe();
+            tokio::select! {
+                _ = orders.wait_for(|all| all.get(&container).is_some_and(is_start)) => {}
+                _ = stop.wait_for(Option::is_some) => return false,
+            }
+            self.set_reachable(true).await;
         }
+
+        let is_recreated = self.order_for(name) == Some(Order::Recreate);
+        self.cluster.orders.send_if_modified(|all| all.remove(&container).is_some());
+        if is_recreated && let Err(error) = self.remove_own_files().await {
+            tracing::error!(%error, pod = %self.key, "a recreated container keeps its files");
+        }
+        true
+    }
+
+    async fn set_reachable(&self, is_reachable: bool) {
+        let Some(sandbox) = self.sandbox.get() else { return };
+        if let Err(error) = sandbox.set_reachable(is_reachable).await {
+            tracing::error!(%error, pod = %self.key, is_reachable, "the route to a container was not changed");
+        }
+    }
+
+    fn order_for(&self, name: &str) -> Option<Order> {
+        self.cluster.orders.borrow().get(&self.reference(name)).copied()
+    }
+
+    fn reference(&self, name: &str) -> ContainerRef {
+        ContainerRef { namespace: self.key.namespace.clone(), pod: self.key.name.clone(), container: name.to_owned() }
     }
 
     /// Waits as long as a container that keeps ending must; `false` where its pod is stopped meanwhile.
@@ -124,7 +186,7 @@ impl Worker {
     async fn once(&self, spec: &Value, role: Role, restarts: u32, stop: &mut Stop) -> Option<Ended> {
         let name = text(spec, "/name");
         let id = format!("local://{}", random::uid().replace('-', ""));
-        let running = match self.start(spec, restarts, stop).await? {
+        let running = match self.start(spec, role, restarts, stop).await? {
             Ok(running) => running,
             Err(error) => {
                 let message = format!(
@@ -177,7 +239,7 @@ impl Worker {
     }
 
     /// Makes the specification and the process; `None` where the pod is stopped before.
-    async fn start(&self, spec: &Value, restarts: u32, stop: &mut Stop) -> Option<Result<Running, StartError>> {
+    async fn start(&self, spec: &Value, role: Role, restarts: u32, stop: &mut Stop) -> Option<Result<Running, StartError>> {
         let name = text(spec, "/name");
         let mut changes = self.cluster.store.state_changes();
         let (Some(Ok(image)), Some(sandbox), Some(volumes)) = (self.images.get(name), self.sandbox.get(), self.volumes.get()) else {
@@ -192,6 +254,11 @@ impl Worker {
                 Ok(mut specification) => {
                     if let Err(error) = super::alpine::adapt(&mut specification, &self.cluster.store, &pod, spec) {
                         return Some(Err(std::io::Error::other(format!("copying BusyBox: {error}")).into()));
+                    }
+                    if role == Role::Main
+                        && let Err(error) = self.keep_files(&mut specification, restarts)
+                    {
+                        return Some(Err(std::io::Error::other(format!("keeping the container's files: {error}")).into()));
                     }
                     specification.memory.take_if(|_| self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed));
                     self.record_event(

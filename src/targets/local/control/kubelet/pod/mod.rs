@@ -11,7 +11,7 @@ use super::{
         events::Level,
         json,
         json::{list, number, text},
-        pods,
+        life, pods,
     },
     security, status,
     status::Report,
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     base::wait::pause,
-    manifest::ObjectKey,
+    manifest::{ObjectKey, compose::Life},
     targets::{TargetError, Unsupported, image::Image},
 };
 use futures::{
@@ -33,6 +33,7 @@ use serde_json::Value;
 use std::{
     collections::BTreeMap,
     future::Future,
+    net::Ipv4Addr,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
@@ -82,6 +83,8 @@ pub(super) struct Worker {
     pub(super) runtime: Arc<PodRuntime>,
     /// The pod as it was bound: for names and events.
     pub(super) pod: Value,
+    /// `None` unless it is the container of a Compose service.
+    pub(super) life: Option<Life>,
     /// What stands for the images of its containers.
     pub(super) images: BTreeMap<String, Result<Image, Unsupported>>,
     report: Mutex<Report>,
@@ -111,6 +114,7 @@ impl Worker {
             uid: pod["metadata"]["uid"].clone(),
             report: Mutex::new(Report { containers: statuses.collect(), left_out, ..Report::default() }),
             pod: pod.clone(),
+            life: life::of(pod),
             sandbox: OnceLock::new(),
             volumes: OnceLock::new(),
             cluster,
@@ -267,12 +271,18 @@ impl Worker {
     /// Puts the pod on the network, and its policies into force before anything of it runs: they know it by its address.
     async fn network(&self) -> Result<(), TargetError> {
         if self.sandbox.get().is_none() {
-            let sandbox = self.runtime.make_sandbox(&self.cluster.network, super::start::hostname(&self.pod)).await?;
+            let sandbox =
+                self.runtime.make_sandbox(&self.cluster.network, super::start::hostname(&self.pod), self.wanted_address()).await?;
             self.report().address = Some(sandbox.address().to_string());
             self.sandbox.get_or_init(|| sandbox);
             self.publish();
         }
         self.cluster.enforce_policies().await
+    }
+
+    /// A Compose container has its fixed address, or after a reboot the one that it had.
+    fn wanted_address(&self) -> Option<Ipv4Addr> {
+        self.life.as_ref()?.wiring.address.or_else(|| text(&self.pod, "/status/podIP").parse().ok())
     }
 
     /// Ends what is left and takes it off the machine; `ended` if the pod came to its end, not its node.
@@ -305,7 +315,7 @@ impl Worker {
     }
 
     /// Where the pod's own volumes lie, by the name that `storage` takes.
-    fn directory(&self) -> String {
+    pub(super) fn directory(&self) -> String {
         format!("{}/pods/{}", self.cluster.options.name, self.uid.as_str().unwrap_or_default())
     }
 

@@ -8,6 +8,7 @@ use nix::sys::signal::Signal;
 use std::{
     collections::BTreeMap,
     io,
+    net::Ipv4Addr,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -102,10 +103,15 @@ impl PodRuntime {
     }
 
     /// Makes the pod's sandbox; it cannot be forgotten, even if the caller is cancelled.
-    pub(super) async fn make_sandbox(self: &Arc<Self>, network: &Arc<Network>, hostname: String) -> Result<Arc<Sandbox>, TargetError> {
+    pub(super) async fn make_sandbox(
+        self: &Arc<Self>,
+        network: &Arc<Network>,
+        hostname: String,
+        address: Option<Ipv4Addr>,
+    ) -> Result<Arc<Sandbox>, TargetError> {
         let (runtime, network) = (self.clone(), network.clone());
         let made = self.starting.spawn(async move {
-            let sandbox = Sandbox::create(&network, &hostname, None).await?;
+            let sandbox = Sandbox::create(&network, &hostname, address).await?;
             runtime.parts().sandbox = Some(sandbox.clone());
             Ok(sandbox)
         });

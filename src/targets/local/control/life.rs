@@ -1,0 +1,47 @@
+//! Gives the pods of a Compose service the life of a Docker container. The kubelet and the network read it from an annotation.
+
+use super::json::{self, text};
+use crate::{
+    base::assumption::{Assumption, Effect, Kind},
+    manifest::{
+        Object,
+        compose::{HOST_NAME, Life},
+    },
+};
+use serde_json::{Value, json};
+
+const ANNOTATION: &str = "redis-conformance.io/compose-life";
+/// The node that stands for the one host of a project.
+const HOST_NODE: &str = "node-1";
+
+/// `None` unless the pod is the container of a Compose service.
+pub(super) fn of(pod: &Value) -> Option<Life> {
+    serde_json::from_str(pod["metadata"]["annotations"][ANNOTATION].as_str()?).ok()
+}
+
+/// Writes the life of a service into the pod template that goes out. Returns what that assumes of the host.
+pub(super) fn give(service: &Object, outgoing: &mut Value) -> Option<Assumption> {
+    let life = service.life()?;
+    let template = &mut outgoing["spec"]["template"];
+    template["metadata"]["annotations"][ANNOTATION] = json!(life).to_string().into();
+    for (name, address) in &life.wiring.hosts {
+        json::list_mut(&mut template["spec"]["hostAliases"]).push(json!({ "ip": address, "hostnames": [name] }));
+    }
+    if !life.is_for_swarm {
+        let host = json!({ "matchExpressions": [{ "key": "kubernetes.io/hostname", "operator": "In", "values": [HOST_NODE] }] });
+        let preferred = json!([{ "weight": 100, "preference": host }]);
+        template["spec"]["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] = preferred;
+    }
+
+    let needs_desktop = life.wiring.host_names.iter().any(|name| name == HOST_NAME) && !life.wiring.hosts.contains_key(HOST_NAME);
+    if !needs_desktop {
+        return None;
+    }
+    let text_of_record = format!(
+        "{} uses {HOST_NAME}, which only Docker Desktop resolves; on Linux add `extra_hosts: [{HOST_NAME}:host-gateway]`",
+        service.subject()
+    );
+    let record = Assumption::new(Kind::Interpreted, Effect::Helps, "Docker Desktop", text_of_record);
+    let is_redis = crate::manifest::mentions_redis(text(template, "/spec/containers/0/image"));
+    Some(if is_redis { record } else { record.in_application() })
+}
