@@ -6,6 +6,7 @@ mod assumed;
 mod built_in;
 mod cases;
 mod compose;
+mod container_life;
 mod definitions;
 mod documents;
 mod drafts;

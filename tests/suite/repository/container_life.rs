@@ -1,0 +1,136 @@
+//! Events, faults and procedures give a Compose container the life that it has in Docker.
+
+use super::{Answer, PROGRAM, Repository};
+use rstest::rstest;
+use std::net::TcpListener;
+
+const WRITTEN: &str = "Given Redis runs\nAnd clients have written keys";
+const KEPT: &str = "Then no acknowledged writes are lost";
+const PROMOTED: &str = "Then another Redis is master within 60 seconds";
+
+fn single(fields: &str) -> String {
+    format!("name: till\nvolumes: {{data: {{}}}}\nservices:\n  redis: {{image: 'redis:7.0', volumes: ['data:/data'], {fields}}}\n")
+}
+
+/// A project of `fixtures/docker-compose/sets.txt`.
+fn set(name: &str) -> String {
+    let (_, rest) = include_str!("../../../fixtures/docker-compose/sets.txt").split_once(&format!("--- # {name}\n")).expect("the set");
+    rest.split_once("--- commands").expect("its commands").0.replace("$REDIS_7", "redis:7.0")
+}
+
+fn commands(script: &str) -> String {
+    format!("When the document's commands are run\n\"\"\"\n{script}\n\"\"\"")
+}
+
+fn run(compose: &str, steps: &str, command: &str) -> Answer {
+    let feature = format!("Feature: F\n@OWN-1\nRule: It holds\nScenario: S\n{steps}\n");
+    let config = "systems: {own: {features: own.feature, manifests: compose.yaml}}";
+    let answer = Repository::of(&[("compose.yaml", compose), ("own.feature", &feature), ("redis-conformance.yaml", config)]).run(command);
+    Answer { output: answer.output.split_whitespace().collect::<Vec<_>>().join(" "), ..answer }
+}
+
+fn verify(compose: &str, steps: &str) -> Answer {
+    run(compose, steps, "verify own --guarantee OWN-1")
+}
+
+fn compare_with_docker(file: &str) {
+    Repository::of(&[]).shell(&format!("'{}/ci/compose' ours '{PROGRAM}' {file}", env!("CARGO_MANIFEST_DIR"))).passes();
+}
+
+#[test]
+fn runbooks_get_the_answers_recorded_from_docker_compose() {
+    compare_with_docker("runbooks");
+}
+
+#[test]
+#[ignore = "slow: runs Sentinels"]
+fn sets_get_the_answers_recorded_from_docker_compose() {
+    compare_with_docker("sets");
+}
+
+#[rstest]
+#[case::the_script_fails_the_second_time("mkdir /tmp/a", 1)]
+#[case::it_empties_the_data_only_the_first_time("[ -f /tmp/a ] || rm -rf /data/*; touch /tmp/a", 0)]
+fn a_fault_keeps_the_files_of_the_container(#[case] script: &str, #[case] exit: i32) {
+    let compose = single(&format!("restart: always, command: [sh, -c, '{script} && exec redis-server --appendonly yes']"));
+    verify(&compose, &format!("{WRITTEN}\nWhen Redis is killed\n{KEPT}")).is(exit, &[]);
+    run(&compose, "", "verify compose.yaml --event host-rebooted").is(exit, &[]);
+}
+
+#[rstest]
+#[case::forgotten("", 1, "is not restarted")]
+#[case::started("docker start till-redis-1", 0, "holds")]
+fn a_redis_without_a_policy_stays_down_after_shutdown(#[case] then: &str, #[case] exit: i32, #[case] words: &str) {
+    let shutdown = "docker exec till-redis-1 redis-cli SHUTDOWN || true\nwhile [ -n \"$(docker ps -q)\" ]; do :; done";
+    let steps = format!("{WRITTEN}\n{}\nThen Redis is ready within 60 seconds\n{KEPT}", commands(&format!("{shutdown}\n{then}")));
+    verify(&single(""), &steps).is(exit, &[words]);
+}
+
+#[rstest]
+#[case::named_volume("docker compose down", 0)]
+#[case::deleted_volume("docker compose down -v", 1)]
+fn down_keeps_only_named_volumes(#[case] down: &str, #[case] exit: i32) {
+    verify(&single(""), &format!("{WRITTEN}\n{}\n{KEPT}", commands(&format!("{down}\ndocker compose up -d")))).is(exit, &[]);
+}
+
+#[rstest]
+#[case("", 0)]
+#[case("-t", 1)]
+fn a_terminal_spoils_a_backup(#[case] flag: &str, #[case] exit: i32) {
+    let backup = commands(&format!("docker exec till-redis-1 redis-cli SAVE\ndocker exec {flag} till-redis-1 cat /data/dump.rdb >a.rdb"));
+    verify(&single(""), &format!("{WRITTEN}\n{backup}\nThen a new Redis that loads \"a.rdb\" has every acknowledged write")).is(exit, &[]);
+}
+
+#[test]
+fn the_dry_run_names_what_docker_would_refuse() {
+    let steps = format!("{WRITTEN}\n{}\n{KEPT}", commands("docker compose up -d\ndocker inspect till-redis-1"));
+    let answer = run(&single(""), &steps, "verify own --dry-run");
+    assert!(answer.code != 0 && answer.output.contains("`docker inspect` is not supported"), "{}", answer.output);
+}
+
+#[rstest]
+#[case::missing(&[], 1)]
+#[case::in_the_checkout(&[("log/.keep", "")], 0)]
+fn a_missing_bound_folder_belongs_to_root(#[case] files: &[(&str, &str)], #[case] exit: i32) {
+    let compose = single("command: --logfile /log/redis.log").replace("'data:/data'", "'data:/data', './log:/log'");
+    let repository = Repository::of(&[("compose.yaml", &compose)]);
+    repository.write(files);
+    repository.run("verify . --event container-killed").is(exit, &[]);
+}
+
+#[test]
+fn the_name_of_the_host_leads_only_to_the_published_ports_of_the_project() {
+    let own = TcpListener::bind("127.0.0.1:0").expect("a listener");
+    own.set_nonblocking(true).expect("it need not block");
+    let port = own.local_addr().expect("its address").port();
+    let compose = single(&format!("ports: ['{port}:6379'], environment: [HOST=host.docker.internal]"));
+    let ping = format!("When the command \"redis-cli -h host.docker.internal -p {port} ping\" is run in Redis");
+
+    verify(&compose, &format!("Given Redis runs\n{ping}\nThen the answer is \"PONG\"")).is(0, &["assuming Docker Desktop"]);
+    let unpublished = compose.replace(&format!("'{port}:6379'"), "");
+    verify(&unpublished, &format!("Given Redis runs\n{ping}\nThen the answer is \"PONG\"")).is(1, &["refused"]);
+    assert!(own.accept().is_err(), "a container reached this machine");
+}
+
+#[test]
+fn an_address_that_may_be_the_host_is_not_tested() {
+    let compose = single("ports: ['6379:6379']") + "  copy: {image: 'redis:7.0', command: --replicaof 192.0.2.7 6379}\n";
+    run(&compose, "", "check compose.yaml").is(4, &["write host.docker.internal"]);
+}
+
+#[rstest]
+#[case::a_name("sentinel-of-a-name", "stopped", true)]
+#[case::no_restart_policy("sentinel-of-a-fixed-address", "killed", false)]
+#[case::the_host("sentinel-through-the-host", "stopped", false)]
+#[ignore = "slow: runs Sentinels"]
+fn a_replica_takes_over_from_a_stopped_container(#[case] name: &str, #[case] fault: &str, #[case] names_lookup: bool) {
+    let answer = verify(&set(name), &format!("Given Redis runs\nWhen the master is {fault}\n{PROMOTED}"));
+    answer.is(0, &[]);
+    assert_eq!(answer.output.contains("DNS lookup"), names_lookup, "{}", answer.output);
+}
+
+#[test]
+#[ignore = "slow: runs Sentinels"]
+fn a_reboot_of_the_host_restarts_the_sentinels_too() {
+    run(&set("sentinel-appends-its-config"), "", "verify compose.yaml --event host-rebooted").is(1, &["Duplicate master name"]);
+}
