@@ -232,7 +232,7 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
                 // An event that runs only on request is predicted where it has not run.
                 Some(event) if event.is_on_request() && observation.event == Some(event) => observation.skipped.is_some(),
                 Some(event) if !event.is_on_request() => observation.event == Some(event),
-                _ => !observation.is_upgrade(),
+                _ => !observation.is_upgrade() || rule.category == Category::OpenLogin,
             };
             if !is_known && is_due {
                 // It fails the event that shows it, and not this one. A missing login depends on no event.

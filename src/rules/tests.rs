@@ -265,6 +265,13 @@ fn configuration_without_effect_is_reported(#[case] fields: &str, #[case] change
     assert_eq!(ids(&findings(fields, &changes, &[])), expected);
 }
 
+#[test]
+fn an_unanswered_request_without_the_password_is_not_tested() {
+    let login = json!({"workload": "", "container": "redis", "has_requirepass": true, "unanswered": "no answer"});
+    let found = findings(PASSWORD, &json!({"/open_logins": [login]}), &[]);
+    assert_eq!((ids(&found), found[0].severity), (vec!["password-not-tested"], Severity::Untested));
+}
+
 #[rstest]
 #[case(json!(["b", "c", "b"]), "b", "sentinel-knows-redis-twice")]
 #[case(json!(["b", "c", "c"]), "b", "no-master")]

@@ -116,6 +116,14 @@ impl Observation {
         self.event.is_some_and(Event::changes_manifests)
     }
 
+    /// The open logins that its manifests answer for.
+    pub(crate) fn own_open_logins(&self) -> &[OpenLogin] {
+        if !self.is_upgrade() {
+            return &self.open_logins;
+        }
+        self.upgrade.as_ref().map_or(&[], |upgrade| &upgrade.open_logins)
+    }
+
     pub(crate) fn filled(&self, what: Fills) -> bool {
         self.event.is_some_and(|event| event.traits().fills == Some(what))
     }
@@ -190,6 +198,9 @@ pub(crate) struct Upgrade {
     /// Why a deployment tool deletes the old claim. The run keeps it, so a rollback would prove nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) claim_deletion: Option<String>,
+    /// Those that the old manifests did not have.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) open_logins: Vec<OpenLogin>,
 }
 
 /// An update that the API server refused.
@@ -255,7 +266,7 @@ pub(crate) struct Election {
     pub(crate) view: View,
 }
 
-/// A Redis that has a password, and let a client use a key without one.
+/// A Redis that has a password, and let a client use a key without one or did not answer it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OpenLogin {
     pub(crate) workload: String,
@@ -264,6 +275,16 @@ pub(crate) struct OpenLogin {
     pub(crate) user: Option<String>,
     /// Otherwise only ACL users have passwords.
     pub(crate) has_requirepass: bool,
+    /// Why the attempt has no result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unanswered: Option<String>,
+}
+
+impl OpenLogin {
+    /// Whether it is the same way in, perhaps at a renamed workload.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        (&self.user, self.has_requirepass) == (&other.user, other.has_requirepass)
+    }
 }
 
 /// One master's data.

@@ -145,3 +145,17 @@ fn an_unknown_client_certificate_is_not_tried_until_the_config_file_has_it() {
     assert!(verify(&manifests, "", &[], NOT_TRIED).contains("cert-file"));
     verify(&manifests, "{ca-file: ca, cert-file: cert, key-file: key}", &[("ca", &server), ("cert", &client), ("key", &key)], KEEPS);
 }
+
+#[rstest]
+#[case::ignored("", 1)]
+#[case::required("user default on >$(cat /given/word) ~* +@all", 0)]
+fn the_password_is_tried_behind_mutual_tls(#[case] rules: &str, #[case] exit: i32) {
+    let (server, server_key) = certificate();
+    let (client, key) = certificate();
+    let secret =
+        json!({"tls.crt": server, "tls.key": server_key, "ca.crt": client, "client.crt": client, "client.key": key, "word": PASSWORD});
+    let script = format!("cp /given/tls.* /given/ca.crt /data; echo \"{rules}\" >/data/users");
+    let config = format!("{TLS}\naclfile /data/users\nrequirepass {PASSWORD}");
+    let report = verify(&manifests(&config, &secret, &script), "", &[], ("keeps", exit));
+    assert_eq!(report.contains("password-not-required"), exit == 1, "{report}");
+}

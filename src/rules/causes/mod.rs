@@ -59,6 +59,7 @@ mod operator_master_label_stale;
 mod operator_restores_empty_master;
 pub(super) mod out_of_memory;
 mod password_not_required;
+mod password_not_tested;
 mod password_outside_secret;
 mod persistence_off;
 mod pod_not_created;
@@ -231,6 +232,7 @@ pub(super) const RULES: &[Rule] = &[
     budget_blocks_drain::RULE,
     exposed_without_password::RULE,
     password_not_required::RULE,
+    password_not_tested::RULE,
     password_outside_secret::RULE,
     exporter_cannot_log_in::RULE,
     policy_blocks_replication::RULE,

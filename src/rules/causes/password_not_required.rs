@@ -30,7 +30,8 @@ pub(super) const RULE: Rule = Rule {
 const NOPASS: &str = "the ACL user `default` has `nopass`";
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    observation.open_logins.iter().map(|login| explain(facts.server(&login.workload, &login.container), login)).collect()
+    let open = observation.own_open_logins().iter().filter(|login| login.unanswered.is_none());
+    open.map(|login| explain(facts.server(&login.workload, &login.container), login)).collect()
 }
 
 fn explain(server: &Server, login: &OpenLogin) -> Explanation {
@@ -59,8 +60,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 /// Why `requirepass` protects nothing, if the files show that.
 fn why_ignored(facts: &Facts<'_>) -> Option<&'static str> {
     let server = &facts.redis.server;
-    let needs_certificate = server.port == 0 && server.config.is_on("tls-auth-clients", true);
-    if facts.redis.password.is_none() || needs_certificate || server.config.has_unknown_lines() {
+    if facts.redis.password.is_none() || server.config.logs_in_by_certificate() || server.config.has_unknown_lines() {
         return None;
     }
     let Some(path) = server.config.value("aclfile") else {

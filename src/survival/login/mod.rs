@@ -4,6 +4,7 @@ mod container;
 mod credentials;
 mod material;
 mod probe;
+pub(crate) mod stranger;
 
 use crate::{
     base::redact::Redactor,

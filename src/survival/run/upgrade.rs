@@ -1,6 +1,6 @@
 //! Moves a run to other manifests and back. Each version has a `Run` of its own; the data and the clients pass from one to the next.
 
-use super::{Plan, Run, apply::Update, group};
+use super::{Plan, Run, apply::Update, group, open_logins};
 use crate::{
     base::wait::Poll,
     manifest::{ImageRef, Readable},
@@ -41,6 +41,11 @@ impl Run {
         if after.problems.is_empty() && next.masters(&after.view).iter().all(Option::is_some) {
             next.route.replace(Some(next.choose_route(&after.view).await?));
             after = next.settle(&mut next.progress(), next.steady_ms(), |problem| next.is_new(problem)).await?;
+        }
+        if after.problems.is_empty() {
+            upgrade.open_logins = Box::pin(open_logins::find(&next, &after.view)).await?;
+            let known = &self.observation.borrow().open_logins;
+            upgrade.open_logins.retain(|new| known.iter().all(|old| old.unanswered.is_some() || !old.is_like(new)));
         }
         let images = [&self.plan, &next.plan].map(Plan::image);
         let has_stand_in = self.plan.applied.stand_ins.contains(&images[0]) || next.plan.applied.stand_ins.contains(&images[1]);

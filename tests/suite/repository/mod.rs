@@ -19,6 +19,7 @@ mod invariance;
 mod inventory;
 mod layers;
 mod mistakes;
+mod open_logins;
 mod own_features;
 mod own_systems;
 mod problems;

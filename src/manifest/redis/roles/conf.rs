@@ -124,6 +124,11 @@ impl Config {
         !self.anything.is_empty()
     }
 
+    /// Whether the certificate of a client names its ACL user, so that it needs no password.
+    pub(crate) fn logs_in_by_certificate(&self) -> bool {
+        self.value("tls-auth-clients-user").is_some_and(|field| !field.eq_ignore_ascii_case("off"))
+    }
+
     /// The settings of one config or ACL file, without what it includes.
     pub(crate) fn of_text(text: &str) -> Self {
         let mut config = Self::default();

@@ -9,7 +9,7 @@ use crate::{
     plan::spec::declare,
     rules::Facts,
     scenario::steps::{Failure, Premise, Step, World, caveat, stage::Stage, world::runtime::Instance},
-    survival::traffic::{Answer, Endpoint, Secret},
+    survival::login::stranger::{Admission, Stranger, Users, WRONG_PASSWORD},
 };
 use cucumber::{given, then};
 use serde_json::{Value, json};
@@ -113,7 +113,7 @@ async fn the_password_is_no_placeholder(world: &mut World) -> Step {
     }
 }
 
-/// Connects without a password and with a wrong one, also as each ACL user. Each Redis must refuse them all.
+/// Connects without a password and with a wrong one, also as each ACL user with `nopass`. Each Redis must refuse them all.
 /// Fix without a password, without ACL users: Give the clients a password from a Secret. Then set `requirepass` to it.
 /// Fix without a password, without ACL users, with replicas: Set `masterauth` to it too.
 /// Fix with ACL users: Give every client a password. Then give the ACL user `default` one, without `nopass`.
@@ -123,67 +123,61 @@ async fn every_redis_refuses(world: &mut World) -> Step {
 
     let mut failures = Vec::new();
     for member in world.every_redis().await? {
-        for user in acl_users(world, &member).await?.into_iter().filter(|user| user != "default") {
-            if reads_with_any_password(world, &member, &user).await? {
-                let failure = Failure::violated(format!("{} lets the ACL user {user} in with any password", member.name));
-                let change = format!("Give the clients of the ACL user {user} a password. Then replace its `nopass` by that password.");
-                failures.push(failure.pointing_to(world.stage.place_of_setting(&["aclfile", "user"])).fixed_by(change));
-            }
-        }
+        failures.extend(try_named_users(world, &member).await?);
     }
     Failure::all(failures)
 }
 
-/// As Redis lists them, or else as its configuration does.
-async fn acl_users(world: &mut World, member: &Instance) -> Step<Vec<String>> {
-    if let Answer::Value(users) = world.reply(&member.endpoint, &["ACL", "USERS"]).await?.answer {
-        return Ok(serde_json::from_value(users.to_json())?);
+/// A user that gets in and may not use keys, as one for probes, is only named beside the tick.
+async fn try_named_users(world: &mut World, member: &Instance) -> Step<Vec<Failure>> {
+    let client = world.client().await?;
+    let users = Users::of(&client, &member.endpoint, &member.server.config).await?;
+    if let Some(reason) = &users.silence {
+        return Err(no_answer(member, reason));
+    }
+    if !users.are_listed && member.server.config.setting("aclfile").is_some() {
+        world.not_asked("the users of the ACL file".into(), "were not tried, because Redis does not answer ACL LIST");
     }
 
-    let config = &member.server.config;
-    if config.setting("aclfile").is_some() {
-        world.not_asked("the users of the ACL file".into(), "were not tried, because Redis does not answer ACL USERS");
+    let mut failures = Vec::new();
+    for stranger in &users.strangers {
+        let Some(user) = &stranger.user else { continue };
+        match stranger.try_keys(&client, &member.endpoint).await? {
+            Admission::Refused => {}
+            Admission::Restricted => {
+                caveat::add(world, format!("except for the ACL user {user}"), format!("{user} needs no password, and may not use keys"));
+            }
+            Admission::UsesKeys => {
+                let failure = Failure::violated(format!("{} lets the ACL user {user} in with any password", member.name));
+                let change = format!("Give the clients of the ACL user {user} a password. Then replace its `nopass` by that password.");
+                failures.push(failure.pointing_to(world.stage.place_of_setting(&["aclfile", "user"])).fixed_by(change));
+            }
+            Admission::Unknown(reason) => return Err(no_answer(member, &reason)),
+        }
     }
-    Ok(config.settings("user").iter().filter_map(|user| user.values.first().cloned()).collect())
+    Ok(failures)
 }
 
-/// A user that gets in and may not read, as one for probes, is only named beside the tick.
-async fn reads_with_any_password(world: &mut World, member: &Instance, user: &str) -> Step<bool> {
-    let stranger = Endpoint { username: Some(user.into()), password: Some(Secret::from("of nobody")), ..member.endpoint.clone() };
-    let reply = world.client().await?.command(&stranger, &["GET", "any"]).await?;
-    match reply.answer {
-        Answer::Value(_) => Ok(true),
-        // These refuse only the key.
-        Answer::Refused(reason) if ["permissions to access", "MOVED", "WRONGTYPE"].iter().any(|words| reason.contains(words)) => Ok(true),
-        Answer::Refused(reason) if reason.contains("NOPERM") => {
-            caveat::add(world, format!("except for the ACL user {user}"), format!("{user} needs no password, and may not run GET"));
-            Ok(false)
-        }
-        Answer::Refused(reason) if reason.contains("WRONGPASS") => Ok(false),
-        Answer::Refused(reason) | Answer::Unknown(reason) => Err(Failure::broken(format!("{} does not answer: {reason}", member.name))),
-    }
+fn no_answer(member: &Instance, reason: &str) -> Failure {
+    Failure::broken(format!("{} does not answer: {reason}", member.name))
 }
 
 impl World {
+    /// Fails if the user `default` gets in without its password.
     pub(in crate::scenario::steps) async fn password_is_required(&mut self) -> Step {
         let client = self.client().await?;
         let mut failures = Vec::new();
-        'members: for member in self.every_redis().await? {
-            for (given, password, refusal) in
-                [("without a password", None, "NOAUTH"), ("with a wrong password", Some("of nobody"), "WRONGPASS")]
-            {
-                let stranger = Endpoint { username: None, password: password.map(Secret::from), ..member.endpoint.clone() };
-                for command in [["GET", "any"].as_slice(), &["CONFIG", "GET", "requirepass"]] {
-                    match client.command(&stranger, command).await?.answer {
-                        Answer::Refused(reason) if reason.contains(refusal) => {}
-                        Answer::Unknown(reason) => return Err(Failure::broken(format!("{} does not answer: {reason}", member.name))),
-                        Answer::Value(_) | Answer::Refused(_) => {
-                            let failure = Failure::violated(format!("{} answers {} {given}", member.name, command[0]));
-                            failures.push(failure.pointing_to(self.stage.place_of_setting(&["aclfile", "user", "requirepass"])));
-                            continue 'members;
-                        }
-                    }
-                }
+        for member in self.every_redis().await? {
+            for (given, password) in [("without a password", None), ("with a wrong password", Some(WRONG_PASSWORD))] {
+                let seen = match Stranger::default().try_keys_with(&client, &member.endpoint, password).await? {
+                    Admission::Refused => continue,
+                    Admission::Unknown(reason) => return Err(no_answer(&member, &reason)),
+                    Admission::Restricted => "lets a client in",
+                    Admission::UsesKeys => "answers GET",
+                };
+                let failure = Failure::violated(format!("{} {seen} {given}", member.name));
+                failures.push(failure.pointing_to(self.stage.place_of_setting(&["aclfile", "user", "requirepass"])));
+                break;
             }
         }
         Failure::all(failures)

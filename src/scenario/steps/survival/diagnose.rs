@@ -13,6 +13,7 @@ use crate::{
         result::{Symptom, SymptomKind},
         run::{Plan, Run},
     },
+    verdicts::finding::Finding,
 };
 
 /// A failure that came from waiting is no verdict if the machine stalled.
@@ -52,12 +53,17 @@ impl World {
 
         // A missing login fails an event, but no step about data or recovery.
         if self.stage.case.tagged_event().is_none() {
-            for finding in diagnosis.findings.iter_mut().filter(|finding| rules::category(&finding.id) == rules::Category::OpenLogin) {
+            diagnosis.findings.retain(|finding| !is_about_login(finding) || finding.severity != Severity::Untested);
+            for finding in diagnosis.findings.iter_mut().filter(|finding| is_about_login(finding)) {
                 finding.severity = Severity::Warning;
             }
         }
         diagnosis
     }
+}
+
+fn is_about_login(finding: &Finding) -> bool {
+    rules::category(&finding.id) == rules::Category::OpenLogin
 }
 
 /// The failure for a wait that ended with problems.

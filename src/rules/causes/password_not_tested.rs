@@ -1,0 +1,27 @@
+//! Redis has a password, and did not answer when the run tried to get in without it.
+
+use crate::{
+    rules::{Category, Facts, Rule, explanation::Explanation, severity::Impact},
+    survival::observation::Observation,
+};
+
+pub(super) const RULE: Rule = Rule {
+    id: "password-not-tested",
+    title: "It is unknown whether Redis requires its password",
+    category: Category::OpenLogin,
+    explanation: "Where a password is set, a run lists the ACL users and tries each that may need none. Silence is no refusal.",
+    fix: "Run the test again. If the result is the same, see what keeps Redis from answering, such as a low `maxclients`.",
+    inspect,
+    ..Rule::UNKNOWN
+};
+
+fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+    let mut all = Vec::new();
+    for login in observation.own_open_logins() {
+        let Some(reason) = &login.unanswered else { continue };
+        let server = facts.server(&login.workload, &login.container);
+        let explanation = Explanation::new(server, format!("the password may not be required: {reason}"));
+        all.push(Explanation { impact: Impact::Unknown, ..explanation });
+    }
+    all
+}
