@@ -25,9 +25,9 @@ declare!(every_write_is_still_there: ChecksWrites);
 /// Same as `no acknowledged writes are lost`.
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> Step {
-    let (ledger, comparison) = world.comparison().await?;
-    world.premise(Premise::ActionSucceeded, !world.has_last_action_failed());
-    world.premise(Premise::Change, data::fault_after_writes(world, &ledger).is_ok());
+    let (_, comparison) = world.comparison().await?;
+    world.premise(Premise::ActionSucceeded, !world.fault.has_failed_before(world.step));
+    world.premise(Premise::Change, data::last_change_unix_ns(world).is_ok());
     data::none_is_lost(world, &comparison).await
 }
 

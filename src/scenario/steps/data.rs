@@ -10,6 +10,7 @@ use crate::{
         Failure, Premise, Step, World, backup,
         client_pods::client_or_new,
         faults::{Persistence, REAL_TIME, RECONNECT, await_delayed_refusal, milder, watch::updated_run},
+        later_loss,
         stage::admission::admit_clients,
         survival::{diagnose, recovered_run, unless_stalled},
         words,
@@ -79,6 +80,10 @@ const MOST_RECORDED: u64 = 100_000;
 /// The time on the clock of the clients.
 fn now_unix_ns() -> u64 {
     u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
+}
+
+fn unix_ns(moment: Instant) -> u64 {
+    now_unix_ns().saturating_sub(u64::try_from(moment.elapsed().as_nanos()).unwrap_or(u64::MAX))
 }
 
 impl Data {
@@ -231,7 +236,7 @@ impl World {
 fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
     let mut faults = world.faults_unix_ns();
     if let Some(acted) = world.fault.first_action_since(world.data.writing_since) {
-        let at = now_unix_ns().saturating_sub(u64::try_from(acted.elapsed().as_nanos()).unwrap_or(u64::MAX));
+        let at = unix_ns(acted);
         if faults.first().is_none_or(|first| at < *first) {
             faults.insert(0, at);
         }
@@ -323,20 +328,14 @@ async fn judge_shortened(world: &mut World, run: &Run, comparison: &Comparison, 
     Ok(())
 }
 
-/// When the last fault began, by the clock of the clients. Fails unless a write was acknowledged before it.
-/// Any other `When` step counts as a fault right after the writes that came before it.
-pub(super) fn fault_after_writes(world: &World, ledger: &Ledger) -> Step<u64> {
-    if world.has_last_action_failed() {
+/// When the last fault or other `When` step began, by the clock of the clients. Fails unless it came after the first writes.
+pub(super) fn last_change_unix_ns(world: &World) -> Step<u64> {
+    if world.fault.has_failed_before(world.step) {
         return Err(Failure::broken(Premise::ActionSucceeded.reason()));
     }
-    let action = world.last_action().and_then(|action| world.data.written.iter().rfind(|(step, _)| *step < action));
-    let follows = |fault: &u64| ledger.writes.iter().any(|write| write.is_acknowledged() && write.answered_unix_ns < *fault);
-    world
-        .faults_unix_ns()
-        .pop()
-        .filter(follows)
-        .or(action.map(|(_, at)| *at))
-        .ok_or_else(|| Failure::broken("no fault follows the writes; add one or another `When` step, such as: When Redis is killed"))
+    let began = world.data.written.first().and_then(|(step, _)| world.fault.last_change_since(step + 1));
+    let missing = || Failure::broken("no fault follows the writes; add one or another `When` step, such as: When Redis is killed");
+    began.map(unix_ns).ok_or_else(missing)
 }
 
 fn nothing_written() -> Failure {
@@ -362,7 +361,7 @@ declare!(writes_are_lost: ChecksWrites);
 #[then(expr = "{amount} acknowledged writes are lost")]
 async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
     let (ledger, comparison) = world.comparison().await?;
-    let fault = fault_after_writes(world, &ledger)?;
+    let fault = last_change_unix_ns(world)?;
     if all.0 { all_are_lost(world, &ledger, &comparison, fault) } else { none_is_lost(world, &comparison).await }
 }
 
@@ -371,18 +370,18 @@ pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> 
         let run = world.run().await?;
         return Err(diagnose::lost(world, &run, comparison.to_string()).await.titled(&comparison.summary()));
     }
-    qualify_unless_writes_met_a_fault(world);
+    qualify_kept_writes(world).await?;
     world.stage.note(comparison.to_string());
     Ok(())
 }
 
-fn qualify_unless_writes_met_a_fault(world: &mut World) {
+async fn qualify_kept_writes(world: &mut World) -> Step {
     if world.grounds.data_was_deleted || world.grounds.block_flushes {
         backup::qualify_restore(world);
     }
     let first_write = world.data.written.first().map_or(0, |(step, _)| *step);
     milder::qualify_unless_redis_was_hit(world, first_write);
-    milder::qualify_late_deletion(world);
+    Box::pin(later_loss::qualify_kept_writes(world)).await
 }
 
 /// Only the writes from before `fault` count.
@@ -408,7 +407,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
         return Err(Failure::unforeseen("each When before it"));
     }
     let ((ledger, comparison), run) = (world.comparison().await?, world.run().await?);
-    fault_after_writes(world, &ledger)?;
+    last_change_unix_ns(world)?;
     if let Some(shortened) = world.data.shortened.clone() {
         judge_shortened(world, &run, &comparison, shortened).await?;
     }
@@ -421,7 +420,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
         }
         let has_fault = world.fault.began().is_some();
         world.premise(Premise::AtLeastOne("fault"), has_fault);
-        qualify_unless_writes_met_a_fault(world);
+        qualify_kept_writes(world).await?;
         world.data.aged_for = None;
         world.grounds.allows_loss = true;
         world.stage.note(comparison.to_string());

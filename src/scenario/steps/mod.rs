@@ -14,6 +14,7 @@ mod earlier_logs;
 mod failure;
 pub(crate) mod faults;
 mod functions;
+mod later_loss;
 pub(crate) mod manifests;
 mod monitoring;
 pub(crate) mod own;

@@ -4,8 +4,10 @@ mod apply;
 mod budget;
 mod clients;
 mod cluster;
+mod command_stats;
 mod connections;
 mod downtime;
+mod expiry;
 mod faults;
 mod fill;
 mod grace;
@@ -54,6 +56,7 @@ use crate::{
     },
     targets::{Applied, Target},
 };
+pub(crate) use command_stats::CommandStats;
 pub(super) use fill::{Filled, Save};
 use futures::future::LocalBoxFuture;
 pub(crate) use group::{peers, unmet_need};

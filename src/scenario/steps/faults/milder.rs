@@ -6,10 +6,7 @@ use super::{
 };
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
-    manifest::{
-        Index, ObjectKey, Workload,
-        roles::{Command, Script},
-    },
+    manifest::ObjectKey,
     plan::spec::Property,
     scenario::steps::{Failure, Step, World},
     survival::{
@@ -117,33 +114,6 @@ fn rests_on_page_cache(run: &Run) -> bool {
         }
     }
     false
-}
-
-/// For a check that writes are kept. It reads them at once, and a script may act at any time.
-pub(in crate::scenario::steps) fn qualify_late_deletion(world: &mut World) {
-    let (Ok(set), Ok(redis)) = (world.stage.set(), world.stage.redis_object()) else { return };
-    let index = Index::of(&set);
-    for container in Workload::of(&redis).into_iter().flat_map(|workload| workload.containers()) {
-        if let Some(command) = bulk_deletion(&Script::all_commands(&index, &container)) {
-            qualify(world, "unless a script deletes them later", format!("the command at {} deletes or expires keys", command.place));
-        }
-    }
-}
-
-/// A command that empties a database, or removes keys that the script has listed.
-fn bulk_deletion(commands: &[Command]) -> Option<&Command> {
-    let requests = || commands.iter().filter(|command| command.is_redis_cli());
-    if let Some(flush) = requests().find(|command| names_any(command, &["flushall", "flushdb"]) && !command.has_argument("acl")) {
-        return Some(flush);
-    }
-    if !requests().any(|command| names_any(command, &["keys", "scan"])) {
-        return None;
-    }
-    commands.iter().find(|command| names_any(command, &["del", "unlink", "expire", "pexpire"]))
-}
-
-fn names_any(command: &Command, words: &[&str]) -> bool {
-    words.iter().any(|word| command.is_given(word))
 }
 
 /// For a check that all writes are lost.

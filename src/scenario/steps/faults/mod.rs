@@ -19,7 +19,7 @@ mod workload;
 use crate::{
     base::assumption::Topic,
     manifest::Place,
-    plan::spec::{Property, declare},
+    plan::spec::declare,
     scenario::steps::{Failure, Step, World, survival::workers, words},
     survival,
     survival::{
@@ -28,7 +28,7 @@ use crate::{
     },
     verdicts::history::{Limit, Span},
 };
-use cucumber::{gherkin::StepType, given, when};
+use cucumber::{given, when};
 pub(super) use failover::RECONNECT;
 pub(super) use long_bound::{Persistence, REAL_TIME, save_snapshot};
 pub(crate) use record::{Timeline, a_fault_begins, a_fault_is_healed, record_healing_of_redis};
@@ -56,6 +56,7 @@ impl World {
         Box::pin(self.write_past_the_backup(&run)).await?;
         run.prepare_fault(like).await?;
         self.record_faults(&run);
+        record::keep_last_recovery(self, &run);
         if like.is_some_and(|event| event.spec().graceful) {
             self.stage.assumed.touch(Topic::Stop);
         }
@@ -74,12 +75,6 @@ impl World {
         }
         self.record_faults(&run);
         workload::start_stopped_workloads(self).await
-    }
-
-    /// The index of the last `When` step before this one. A plain wait does nothing to Redis, and is none.
-    pub(super) fn last_action(&self) -> Option<usize> {
-        let mut earlier = self.stage.case.scenario.steps.with_roles().take(self.step);
-        earlier.rposition(|(step, role)| role == StepType::When && !Property::OnlyWaits.is_of(step))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{
-        ManifestSet, ObjectKey,
+        ManifestSet, Object, ObjectKey,
         json::{holds, text},
     },
     scenario::steps::{Step, stage::live::is_terminating},
@@ -15,6 +15,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// How long an operator gets to change a workload after its resource has changed.
+const OPERATOR_DELAY: Duration = Duration::from_secs(10);
+
 /// The workloads that ran when a step began.
 #[derive(Debug, Default)]
 pub(super) struct PodWatch(BTreeMap<ObjectKey, WatchedWorkload>);
@@ -22,11 +25,43 @@ pub(super) struct PodWatch(BTreeMap<ObjectKey, WatchedWorkload>);
 #[derive(Debug, Default)]
 struct WatchedWorkload {
     generation: Value,
+    operator: Option<WatchedResource>,
     old_pods: Vec<Value>,
     has_ended: bool,
     /// The last poll, if no pod was ready then.
     unready_at: Option<Instant>,
     unready_for: Duration,
+}
+
+/// The resource for which an operator runs a workload.
+#[derive(Debug)]
+struct WatchedResource {
+    key: ObjectKey,
+    generation: Value,
+    /// When a poll first saw it changed.
+    changed_at: Option<Instant>,
+}
+
+impl WatchedWorkload {
+    /// Whether its controller or its operator is going to delete a pod.
+    async fn is_outdated(&mut self, target: &dyn Target, key: &ObjectKey) -> Step<bool> {
+        if let Some(resource) = &mut self.operator
+            && generation_of(target, &resource.key).await? != resource.generation
+        {
+            resource.changed_at.get_or_insert_with(Instant::now);
+        }
+        let live = target.get(key).await?;
+        Ok(live.is_some_and(|live| self.will_lose_pod(&live)))
+    }
+
+    fn will_lose_pod(&self, live: &Value) -> bool {
+        let changed_at = self.operator.as_ref().and_then(|resource| resource.changed_at);
+        if live["metadata"]["generation"] == self.generation {
+            return changed_at.is_some_and(|at| at.elapsed() < OPERATOR_DELAY);
+        }
+        // With `OnDelete`, an operator deletes the pods itself.
+        has_outdated_pods(live) || changed_at.is_some() && has_old_pods(live)
+    }
 }
 
 /// A workload whose old pods have not all gone.
@@ -51,7 +86,10 @@ impl PodWatch {
         }
 
         for (key, workload) in &mut workloads {
-            workload.generation = target.get(key).await?.unwrap_or_default()["metadata"]["generation"].clone();
+            workload.generation = generation_of(target, key).await?;
+            if let Some(key) = set.get(key).and_then(Object::made_for) {
+                workload.operator = Some(WatchedResource { generation: generation_of(target, &key).await?, key, changed_at: None });
+            }
         }
         Ok(Self(workloads))
     }
@@ -95,9 +133,7 @@ impl PodWatch {
         let mut all = Vec::new();
         for (key, workload) in self.0.iter().filter(|(key, _)| matches!(key.kind.as_str(), "Deployment" | "StatefulSet")) {
             let Some(live) = target.get(key).await? else { continue };
-            let count = |field: &str| live["status"][field].as_u64().unwrap_or(0);
-            let has_old_pods = count("updatedReplicas") < count("replicas");
-            if live["metadata"]["generation"] != workload.generation && has_old_pods && !has_outdated_pods(&live) {
+            if live["metadata"]["generation"] != workload.generation && has_old_pods(&live) && !has_outdated_pods(&live) {
                 all.push(key.clone());
             }
         }
@@ -108,9 +144,8 @@ impl PodWatch {
     pub(super) async fn rollout(&mut self, target: &dyn Target) -> Step<Option<Rollout>> {
         // A controller counts a pod as replaced only after it has deleted it, so the pods are read last.
         let mut outdated = Vec::new();
-        for (key, workload) in &self.0 {
-            let Some(live) = target.get(key).await? else { continue };
-            if live["metadata"]["generation"] != workload.generation && has_outdated_pods(&live) {
+        for (key, workload) in &mut self.0 {
+            if workload.is_outdated(target, key).await? {
                 outdated.push(key.clone());
             }
         }
@@ -129,6 +164,15 @@ impl PodWatch {
         }
         Ok(None)
     }
+}
+
+async fn generation_of(target: &dyn Target, key: &ObjectKey) -> Step<Value> {
+    Ok(target.get(key).await?.unwrap_or_default()["metadata"]["generation"].clone())
+}
+
+fn has_old_pods(workload: &Value) -> bool {
+    let count = |field: &str| workload["status"][field].as_u64().unwrap_or(0);
+    count("updatedReplicas") < count("replicas")
 }
 
 fn workload_of(pod: &Value) -> ObjectKey {
@@ -176,6 +220,29 @@ fn has_outdated_pods(workload: &Value) -> bool {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[rstest::rstest]
+    #[case::untouched(None, 1, 3, false)]
+    #[case::not_yet_passed_on(Some(0), 1, 3, true)]
+    #[case::no_change_of_the_pods(Some(11), 1, 3, false)]
+    #[case::between_two_deletions(Some(11), 2, 1, true)]
+    #[case::done(Some(0), 2, 3, false)]
+    fn the_rollout_of_an_operator_begins_with_its_resource(
+        #[case] changed_ago: Option<u64>,
+        #[case] generation: u8,
+        #[case] updated: u8,
+        #[case] lasts: bool,
+    ) {
+        let key = ObjectKey { kind: "RedisFailover".into(), namespace: "shop".into(), name: "redis".into() };
+        let changed_at = changed_ago.map(|seconds| Instant::now() - Duration::from_secs(seconds));
+        let operator = Some(WatchedResource { key, generation: json!(1), changed_at });
+        let watched = WatchedWorkload { generation: json!(1), operator, ..WatchedWorkload::default() };
+
+        let status = json!({"observedGeneration": generation, "replicas": 3, "updatedReplicas": updated});
+        let spec = json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}});
+        let live = json!({"kind": "StatefulSet", "metadata": {"generation": generation}, "spec": spec, "status": status});
+        assert_eq!(watched.will_lose_pod(&live), lasts);
+    }
 
     #[rstest::rstest]
     #[case::not_yet_observed(json!({}), [1, 3, 3], true)]

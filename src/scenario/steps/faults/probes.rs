@@ -6,7 +6,7 @@ use crate::{
     manifest::{json::list, roles::ServicePort},
     scenario::steps::{
         Failure, Premise, Step, World,
-        faults::{fault_began, recovery::is_ready_from_now_within},
+        faults::{fault_began, recovery::is_ready_within_limit_of, watch::updated_run},
     },
     survival::{run::Run, view::Member},
     targets::Target,
@@ -144,13 +144,22 @@ async fn redis_was_not_restarted(world: &mut World) -> Step {
     Ok(())
 }
 
-/// Waits until Redis is ready after a restart. The limit follows from its probes and `terminationGracePeriodSeconds`.
+/// The time counts from the last fault. The limit follows from the probes and `terminationGracePeriodSeconds` of each Redis that it hit.
 #[then("Redis is ready within the time that its probes and grace period allow")]
 async fn redis_is_ready_in_its_own_time(world: &mut World) -> Step {
     world.premise_of_change();
     // The kubelet waits 10 s before it restarts a container that has crashed before.
-    let limit = world.stage.start_limit()? + world.stage.grace()? + Duration::from_secs(10);
-    is_ready_from_now_within(world, limit, "the probes and grace period of its manifests").await
+    let mut limit = world.stage.start_limit()? + world.stage.grace()? + Duration::from_secs(10);
+    if world.engine.run.is_some() {
+        let run = updated_run(world).await?;
+        let hit = run.observation.borrow().faults.last().map_or(1, |fault| fault.pods.len());
+        limit *= u32::try_from(hit.min(run.expected_pods(false)).max(1)).unwrap_or(1);
+        // Only the liveness probe ends a fault that is not healed.
+        if run.has_lasting_fault() {
+            limit += probe_limit(world, "livenessProbe")?.map(with_slack).unwrap_or_default();
+        }
+    }
+    is_ready_within_limit_of(world, limit, "the probes and grace period of its manifests").await
 }
 
 #[cfg(test)]

@@ -4,7 +4,10 @@ use super::pods::PodWatch;
 use crate::{
     manifest::ObjectKey,
     scenario::steps::World,
-    survival::run::Run,
+    survival::{
+        observation::Fault,
+        run::{Run, tracker::Health},
+    },
     verdicts::history::{Event, EventKind, Limit},
 };
 use serde_json::json;
@@ -16,6 +19,10 @@ use std::{
 /// What one step did. It is empty if nothing was seen to happen.
 #[derive(Debug, Default)]
 pub(super) struct FaultRecord {
+    /// When it started, if it is a `When` that does more than wait.
+    pub(super) started: Option<Instant>,
+    /// The team's code may go on after a step that failed.
+    pub(super) has_failed: bool,
     /// When the step acted, after its preparations.
     pub(super) acted: Option<Instant>,
     /// It is run for its effect, which only watching can show: a procedure, a variant, or a command such as `SHUTDOWN`.
@@ -24,6 +31,8 @@ pub(super) struct FaultRecord {
     pub(super) began: Option<Instant>,
     pub(super) healed: Option<Instant>,
     pub(super) on_redis: Impact,
+    /// The faults that the step injected before its last one.
+    pub(super) earlier: Vec<EarlierFault>,
     pub(super) pods: PodWatch,
     /// No rollout of it is left to wait for.
     pub(super) is_rolled_out: bool,
@@ -33,6 +42,14 @@ pub(super) struct FaultRecord {
     pub(super) checked_by: Option<usize>,
     /// A step has held its recovery to a limit.
     pub(super) is_timed: bool,
+}
+
+/// One of several faults of a step.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EarlierFault {
+    pub(super) began: Instant,
+    /// What polls showed until the next fault. It is empty if the step did not wait for a recovery.
+    pub(super) health: Health,
 }
 
 /// What a step did to the Redis and Sentinels of the scenario.
@@ -86,6 +103,22 @@ impl Timeline {
     pub(crate) fn began(&self) -> Option<Instant> {
         let of_fault = self.records.values().filter_map(FaultRecord::clock).max();
         of_fault.or_else(|| self.records.values().rfind(|record| record.is_operation)?.acted)
+    }
+
+    /// When the last fault of this step or a later one took effect. Without one, when the last `When` of them started.
+    pub(in crate::scenario::steps) fn last_change_since(&self, step: usize) -> Option<Instant> {
+        let records = || self.records.range(step..).rev().map(|(_, record)| record);
+        records().find_map(|record| record.began).or_else(|| records().find_map(|record| record.started))
+    }
+
+    /// Whether a `When` or a fault came before this step.
+    pub(in crate::scenario::steps) fn has_acted_before(&self, step: usize) -> bool {
+        self.records.range(..step).any(|(_, record)| record.started.is_some() || record.began.is_some())
+    }
+
+    /// Whether the last `When` before this step failed.
+    pub(in crate::scenario::steps) fn has_failed_before(&self, step: usize) -> bool {
+        self.records.range(..step).rfind(|(_, record)| record.started.is_some()).is_some_and(|(_, record)| record.has_failed)
     }
 
     /// When a step first did anything that may be a fault.
@@ -143,9 +176,12 @@ pub(super) fn current(world: &mut World) -> &mut FaultRecord {
 impl World {
     /// Adds to the records what the run has seen since the last call.
     pub(in crate::scenario::steps) fn record_faults(&mut self, run: &Run) {
-        let faults = &run.observation.borrow().faults;
-        for fault in faults.iter().skip(std::mem::replace(&mut self.fault.recorded, faults.len())) {
-            add_event(self, EventKind::Fault, &fault.what, Duration::from_millis(run.deployment.now_ms().saturating_sub(fault.at_ms)));
+        let observation = run.observation.borrow();
+        let known = std::mem::replace(&mut self.fault.recorded, observation.faults.len());
+        let faults = observation.faults.get(known..).unwrap_or_default();
+        let age = |fault: &Fault| Duration::from_millis(run.deployment.now_ms().saturating_sub(fault.at_ms));
+        for fault in faults {
+            add_event(self, EventKind::Fault, &fault.what, age(fault));
             self.fault.promoted = None;
         }
 
@@ -156,6 +192,8 @@ impl World {
             let record = current(self);
             record.began = Some(began);
             record.on_redis = Impact::Hit;
+            let earlier = faults.iter().rev().skip(1).filter_map(|fault| Instant::now().checked_sub(age(fault)));
+            record.earlier.extend(earlier.map(|began| EarlierFault { began, health: Health::default() }));
         }
         if let Some((step, effect)) = tracker.watched_fault().filter(|(_, effect)| effect.began.is_some()) {
             let record = self.fault.records.entry(step).or_default();
@@ -178,6 +216,14 @@ impl World {
 pub(super) fn update(world: &mut World) {
     if let Some(run) = world.engine.run.clone() {
         world.record_faults(&run);
+    }
+}
+
+/// Before the present step injects a further fault, keeps the recovery from its last one.
+pub(super) fn keep_last_recovery(world: &mut World, run: &Run) {
+    let record = current(world);
+    if let Some(began) = record.clock() {
+        record.earlier.push(EarlierFault { began, health: run.tracker.borrow().health });
     }
 }
 

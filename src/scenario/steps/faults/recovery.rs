@@ -3,7 +3,7 @@
 use super::{
     failover::alone_at_most,
     milder,
-    record::{FaultRecord, Impact},
+    record::{EarlierFault, FaultRecord, Impact},
     watch::updated_run,
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     survival::{
         effect::Recovery,
         observation::Settling,
-        run::{Goal, Run},
+        run::{Goal, Run, tracker::Health},
         view::Member,
     },
 };
@@ -54,16 +54,42 @@ fn time_taken(recovery: Recovery, began: Instant, limit: Duration, what: &str) -
     Err(Failure::skipped("the time ran out during an earlier step, which did not watch Redis; put this check right after the fault"))
 }
 
-/// Waits from now on until Redis is ready. `by` says where the limit comes from.
-pub(super) async fn is_ready_from_now_within(world: &mut World, limit: Duration, by: &str) -> Step {
-    let Some(began) = world.fault.began() else { return world.redis_becomes_ready(Some(limit)).await };
-    recovery_is_due(world, Instant::now(), limit, by, None);
-    world.redis_becomes_ready(Some(limit)).await?;
-    note_readiness(world, began.elapsed()).await
+/// Holds each earlier fault of the same step to the limit. The tick names one that may have exceeded it unseen.
+fn time_earlier_faults(world: &mut World, recovery_in: fn(&Health) -> Recovery, limit: Duration, what: &str) -> Step {
+    let Some(record) = world.fault.awaiting_recovery() else { return Ok(()) };
+    let last = record.clock().unwrap_or_else(Instant::now);
+    for EarlierFault { began, health } in record.earlier.clone() {
+        let recovery = recovery_in(&health);
+        if recovery.held_since.is_some() || recovery.missed_at > Some(began + limit) {
+            time_taken(Recovery { held_since: recovery.held_since.or(recovery.missed_at), ..recovery }, began, limit, what)?;
+        } else if last > began + limit {
+            let reason = "the step injected several faults, and did not wait for this recovery from each";
+            milder::qualify(world, "timing only the last fault", reason);
+        }
+    }
+    Ok(())
+}
+
+/// Whether polls have shown more than a busy machine causes: an end, a new role, or a problem that outlasted one poll.
+fn is_evident(impact: Impact, recovery: Recovery) -> bool {
+    impact == Impact::Hit || !recovery.missed_for.is_zero()
+}
+
+fn qualify_unless_fault_is_evident(world: &mut World, run: &Run) {
+    world.record_faults(run);
+    let recovered = run.tracker.borrow().health.recovered;
+    if world.fault.awaiting_recovery().is_some_and(|record| !is_evident(record.on_redis, recovered)) {
+        milder::qualify(world, "nothing restarted", "Redis missed a single poll; no process ended, and no master changed");
+    }
 }
 
 /// Fails unless Redis is ready this long after its fault. Without one, the time counts from now.
 pub(in crate::scenario::steps) async fn is_ready_within(world: &mut World, limit: Duration) -> Step {
+    is_ready_within_limit_of(world, limit, "the document").await
+}
+
+/// `by` says where the limit comes from.
+pub(super) async fn is_ready_within_limit_of(world: &mut World, limit: Duration, by: &str) -> Step {
     if world.engine.run.is_none() {
         return world.redis_becomes_ready(Some(limit)).await;
     }
@@ -75,16 +101,15 @@ pub(in crate::scenario::steps) async fn is_ready_within(world: &mut World, limit
         return world.redis_becomes_ready(Some(limit)).await;
     };
 
-    recovery_is_due(world, began, limit, "the document", None);
+    recovery_is_due(world, began, limit, by, None);
     world.redis_becomes_ready(Some(time_left(so_far, began, limit))).await?;
     let run = world.run().await?;
     let ready = run.tracker.borrow().health.ready;
-    let took = time_taken(ready, began, limit, "Redis was not ready").map_err(|late| unless_stalled(&run, late))?;
-    note_readiness(world, took).await
-}
+    let what = "Redis was not ready";
+    let took = time_taken(ready, began, limit, what).map_err(|late| unless_stalled(&run, late))?;
+    time_earlier_faults(world, |health| health.ready, limit, what).map_err(|late| unless_stalled(&run, late))?;
 
-async fn note_readiness(world: &mut World, took: Duration) -> Step {
-    let run = world.run().await?;
+    qualify_unless_fault_is_evident(world, &run);
     milder::qualify_restart_without_policy(world, &run)?;
     world.redis_is_back();
     world.stage.note(format!("ready and answering {:.1} s after the fault", took.as_secs_f64()));
@@ -123,7 +148,7 @@ declare!(redis_recovers: ChecksRecovery, IgnoresData);
 async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     let limit = limit.0;
     let run = updated_run(world).await?;
-    if world.fault.began().is_none() && world.last_action().is_none() {
+    if !world.fault.has_acted_before(world.step) {
         return Err(Failure::broken("no earlier step injected a fault"));
     }
     let clock = start_clock(world);
@@ -141,9 +166,11 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     }
     let took = time_taken(recovery_of(&run), began, limit, what).map_err(|late| unless_stalled(&run, late))?;
     if !run.has_lasting_fault() {
+        time_earlier_faults(world, |health| health.recovered, limit, what).map_err(|late| unless_stalled(&run, late))?;
         world.service_answers(&run, limit.saturating_sub(began.elapsed())).await?;
     }
 
+    qualify_unless_fault_is_evident(world, &run);
     milder::qualify_restart_without_policy(world, &run)?;
     world.redis_is_back();
     world.stage.note(format!("recovered after {:.1} s", took.as_secs_f64()));
@@ -201,6 +228,15 @@ impl Downtime {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[rstest::rstest]
+    #[case::one_slow_poll(Impact::Disturbed, 0, false)]
+    #[case::a_pause(Impact::Disturbed, 2, true)]
+    #[case::a_restart_between_two_polls(Impact::Hit, 0, true)]
+    fn a_single_missed_poll_shows_no_fault(#[case] impact: Impact, #[case] missed_for: u64, #[case] expected: bool) {
+        let recovery = Recovery { missed_at: Some(Instant::now()), missed_for: Duration::from_secs(missed_for), ..Recovery::default() };
+        assert_eq!(is_evident(impact, recovery), expected);
+    }
 
     #[rstest::rstest]
     #[case::in_time(3, 4, Some(true))]

@@ -40,6 +40,20 @@ pub(in crate::scenario::steps) async fn run_step(
     step: &gherkin::Step,
     call: impl AsyncFnOnce(&mut World) -> Step,
 ) -> Step {
+    let index = world.step;
+    let role = world.stage.case.scenario.steps.with_roles().nth(index).map(|(_, role)| role);
+    if role == Some(StepType::When) && !Property::OnlyWaits.is_of(step) {
+        record::current(world).started = Some(Instant::now());
+    }
+
+    let result = watch_step(world, step, call).await;
+    if result.is_err() {
+        world.fault.records.entry(index).or_default().has_failed = true;
+    }
+    result
+}
+
+async fn watch_step(world: &mut World, step: &gherkin::Step, call: impl AsyncFnOnce(&mut World) -> Step) -> Step {
     // The engine itself watches an event of `verify PATH`.
     let is_watched = world.stage.applied().is_ok() && world.stage.case.tagged_event().is_none() && !world.has_only_files();
     let Some(target) = world.stage.standing().filter(|_| is_watched).map(Arc::clone) else { return call(world).await };

@@ -78,12 +78,9 @@ pub(super) async fn run_steps(world: &mut World, due: &[gherkin::Step], later: &
     }
     world.stage.case = case;
     let mut result = Ok(());
-    for ((step, role), bound) in steps.with_roles().zip(&bound) {
+    for (step, bound) in steps.iter().zip(&bound) {
         (world.step, world.inserted) = (world.step + 1, world.inserted + 1);
         if let Err(failure) = run_step(world, step, bound).await {
-            if role == gherkin::StepType::When {
-                world.grounds.failed_action = Some(world.step);
-            }
             result = Err(failure.within(&written(step)));
             break;
         }

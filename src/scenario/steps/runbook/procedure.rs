@@ -5,7 +5,7 @@ use crate::{
     manifest::roles::Server,
     plan::spec::{Property, declare},
     scenario::steps::{
-        Failure, Premise, Step, World, backup,
+        Failure, Premise, Step, World, backup, later_loss,
         manifests::pods::lone_pod,
         redis::sentinels,
         runbook::{quoted_block, restore, run_block},
@@ -154,7 +154,8 @@ async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> Step {
         world.premise(Premise::DataGone, world.grounds.data_was_deleted || lost_later_writes);
         backup::qualify_restore(world);
         world.grounds.allows_loss = true;
-        return Ok(());
+        drop(run);
+        return Box::pin(later_loss::qualify_kept_writes(world)).await;
     }
     let failure = match if_ignored {
         _ if !comparison.is_lost() => Failure::violated(format!("the restore is incomplete: {comparison}"))

@@ -36,7 +36,7 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
     if let Some(first) = errors.first() {
         return Err(Failure::violated(&first.text).with_findings(errors));
     }
-    if run.has_faults() || world.last_action().is_some() {
+    if run.has_faults() || world.fault.has_acted_before(world.step) {
         let reason = "a test client connected with the settings of each application, which does not show that the application reconnects";
         caveat::add(world, "if the applications reconnect", reason);
     }

@@ -68,8 +68,6 @@ pub(crate) struct Grounds {
     pub(in crate::scenario::steps) has_asked: bool,
     /// A command has run on this machine.
     pub(in crate::scenario::steps) has_commands: bool,
-    /// The index of the last `When` step that failed. The team's code may go on after it.
-    pub(in crate::scenario::steps) failed_action: Option<usize>,
 }
 
 impl World {
@@ -94,12 +92,8 @@ impl World {
 
     /// States that a check is about what a fault or an earlier `When` step has left.
     pub(in crate::scenario::steps) fn premise_of_change(&mut self) {
-        self.premise(Premise::Change, self.last_action().is_some() || self.fault.began().is_some());
-        self.premise(Premise::ActionSucceeded, !self.has_last_action_failed());
-    }
-
-    pub(in crate::scenario::steps) fn has_last_action_failed(&self) -> bool {
-        self.grounds.failed_action.is_some_and(|failed| self.last_action() == Some(failed))
+        self.premise(Premise::Change, self.fault.has_acted_before(self.step));
+        self.premise(Premise::ActionSucceeded, !self.fault.has_failed_before(self.step));
     }
 
     /// States that a check left out a member, such as `alert RedisDown`. `why` completes a sentence that begins with the member.

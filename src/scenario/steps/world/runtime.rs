@@ -178,7 +178,7 @@ async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
     let workloads = peers(&plan.roles, &plan.redis).iter().map(|(server, _)| server.id.workload.clone()).collect();
     let (missing_tool, target, client) = (world.stage.missing_tool(workloads).await?, world.stage.target().await?, world.client().await?);
     // A scenario that applies the manifests in a `When` step tests its own order.
-    let chooses_order = world.last_action().is_none();
+    let chooses_order = !world.fault.has_acted_before(world.step);
     let started = async move {
         let run = Run::start(plan, target, client, limit).await?;
         if chooses_order { run.start_in_order(limit).await } else { Ok(run) }
