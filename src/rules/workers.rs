@@ -49,8 +49,8 @@ pub(crate) fn of_worker(facts: &Facts<'_>, observation: &Observation, listener: 
             (&STUCK, Explanation { why, ..Explanation::default() }.fix(fix).fails(Source::Observed))
         }
         Listens::Never => {
-            let is_half_open =
-                observation.event == Some(Event::NodeLost) && listening.errors_of(listener).is_empty() && listener.restarts() == 0;
+            let has_reconnected = listener.restarts() > 0 || listener.wrong_database.is_some();
+            let is_half_open = observation.event == Some(Event::NodeLost) && listening.errors_of(listener).is_empty() && !has_reconnected;
             (if is_half_open { &HALF_OPEN } else { &STUCK }, stuck(listening, listener))
         }
     };
@@ -85,6 +85,8 @@ fn stuck(listening: &Listening, listener: &Listener) -> Explanation {
             .contains_key("READONLY")
             .then_some("Let it look up the master again at READONLY and at each reconnect, as Sentinel clients do.")
     };
-    let evidence = [since].into_iter().chain(errors).collect();
+    let astray = listener.wrong_database.map(|database| format!("it asks for jobs in database {database}, which it did not use before"));
+    let fix = fix.or(astray.as_ref().map(|_| "Name the database in the address of its client: a new connection forgets `SELECT`."));
+    let evidence = [since].into_iter().chain(astray).chain(errors).collect();
     Explanation { why, evidence, fix: fix.map(str::to_owned), ..Explanation::default() }.fails(Source::Observed)
 }

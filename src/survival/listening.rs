@@ -2,7 +2,10 @@
 
 use crate::manifest::{ObjectKey, compose::Restart};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 /// The commands that wait for a job.
 pub(super) const BLOCKING_POPS: [&str; 8] = ["blmove", "blmpop", "blpop", "brpop", "brpoplpush", "bzmpop", "bzpopmax", "bzpopmin"];
@@ -50,6 +53,12 @@ pub(crate) struct Listener {
     pub(crate) before: Vec<Sample>,
     /// Times count from the recovery of Redis.
     pub(crate) after: Vec<Sample>,
+    /// The databases in which it asked for jobs before the fault.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) databases: BTreeSet<u64>,
+    /// Another one, in which it has asked since. That does not count as listening.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) wrong_database: Option<u64>,
     /// The latest reason why one of its containers did not run.
     pub(crate) trouble: Option<String>,
     pub(crate) last_exit: Option<i32>,
@@ -125,11 +134,16 @@ impl fmt::Display for Level {
 pub(super) struct Connection<'l> {
     pub(super) ip: &'l str,
     pub(super) command: &'l str,
+    pub(super) database: u64,
     pub(super) level: Level,
     pub(super) popped_s: Option<u64>,
 }
 
 impl<'l> Connection<'l> {
+    pub(super) fn asks_for_jobs(&self) -> bool {
+        self.level.blocked > 0 || self.popped_s.is_some()
+    }
+
     pub(super) fn parse(line: &'l str) -> Option<Self> {
         let field = |name: &str| line.split(' ').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
         let number = |name| field(name).and_then(|value| value.parse::<u32>().ok()).map_or(0, u64::from);
@@ -138,7 +152,7 @@ impl<'l> Connection<'l> {
         let pops = BLOCKING_POPS.contains(&command) || OTHER_POPS.contains(&command);
         let is_blocked = pops && field("flags")?.contains('b');
         let level = Level { blocked: is_blocked.into(), subscriptions: number("sub") + number("psub") + number("ssub") };
-        Some(Self { ip, command, level, popped_s: (pops && !is_blocked).then(|| number("idle")) })
+        Some(Self { ip, command, database: number("db"), level, popped_s: (pops && !is_blocked).then(|| number("idle")) })
     }
 }
 
@@ -156,10 +170,10 @@ mod tests {
             sub in 0..9u64, psub in 0..9u64,
         ) {
             let host = if ip.contains(':') { format!("[{ip}]") } else { ip.clone() };
-            let line = format!("id=3 laddr=10.9.9.9:6379 addr={host}:4711 name={name} idle=2 flags={flags} psub={psub} sub={sub} cmd={command}");
+            let line = format!("id=3 laddr=10.9.9.9:6379 addr={host}:4711 name={name} idle=2 db=3 flags={flags} psub={psub} sub={sub} cmd={command}");
             let (pops, is_blocked) = (command != "wait", flags == "b");
             let level = Level { blocked: (pops && is_blocked).into(), subscriptions: sub + psub };
-            prop_assert_eq!(Connection::parse(&line), Some(Connection { ip: &ip, command: &command, level, popped_s: (pops && !is_blocked).then_some(2) }));
+            prop_assert_eq!(Connection::parse(&line), Some(Connection { ip: &ip, command: &command, database: 3, level, popped_s: (pops && !is_blocked).then_some(2) }));
         }
     }
 }

@@ -30,8 +30,14 @@ const LOG_LINES: usize = 5;
 /// Errors that healthy clients get.
 const HARMLESS: [&str; 6] = ["ASK", "BUSYGROUP", "ERR", "LOADING", "MOVED", "NOSCRIPT"];
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    BeforeFault,
+    AfterFault,
+}
+
 /// Why a Redis gave no text.
-enum NoAnswer {
+pub(super) enum NoAnswer {
     Refused(String),
     Silent,
 }
@@ -74,8 +80,23 @@ impl Listener {
         starts.last().unwrap_or(&self.liveness_ms) + wait_ms
     }
 
-    fn sample(&mut self, at_ms: u64, pods: &[Value], connections: &[Connection<'_>]) -> Sample {
+    /// The samples of a phase; `None` if it needs no more.
+    fn series(&mut self, phase: Phase) -> Option<&mut Vec<Sample>> {
+        match phase {
+            Phase::BeforeFault => Some(&mut self.before),
+            Phase::AfterFault => self.final_result().is_none().then_some(&mut self.after),
+        }
+    }
+
+    fn sample(&mut self, phase: Phase, at_ms: u64, pods: &[Value], connections: &[Connection<'_>]) -> Sample {
         let own = || connections.iter().filter(|connection| pods.iter().any(|pod| has_ip(pod, connection.ip)));
+        if phase == Phase::BeforeFault {
+            self.databases.extend(own().filter(|one| one.asks_for_jobs()).map(|one| one.database));
+        }
+        let is_usual = |one: &&Connection<'_>| self.databases.is_empty() || self.databases.contains(&one.database);
+        let (asking, astray): (Vec<&Connection<'_>>, Vec<_>) = own().filter(|one| one.asks_for_jobs()).partition(is_usual);
+        self.wrong_database = astray.first().map(|one| one.database).or(self.wrong_database);
+
         let statuses = || pods.iter().flat_map(ContainerStatus::lasting);
         self.last_exit = statuses().find_map(|status| status.exit().or(status.last_exit)).map(|exit| exit.code);
         self.trouble = pods.iter().find_map(trouble).or(self.trouble.take());
@@ -90,11 +111,11 @@ impl Listener {
         Sample {
             at_ms,
             level: Level {
-                blocked: own().map(|one| one.level.blocked).sum(),
+                blocked: asking.iter().map(|one| one.level.blocked).sum(),
                 subscriptions: own().map(|one| one.level.subscriptions).sum(),
             },
             connections: own().count(),
-            popped_s: own().filter_map(|connection| connection.popped_s).min(),
+            popped_s: asking.iter().filter_map(|connection| connection.popped_s).min(),
             restarts: statuses().map(|status| status.restarts).sum(),
             pods: pods.iter().map(state).min().unwrap_or_default(),
         }
@@ -122,7 +143,7 @@ impl Run {
     pub(crate) async fn await_listeners(&self, workloads: Vec<Listener>) -> Result {
         let (mut listening, began) = (Listening { workloads, ..Listening::default() }, self.deployment.now_ms());
         let waited: Result = wait::poll(EVERY, async || {
-            listening.other_address = self.sample(&mut listening.workloads, began, |one| Some(&mut one.before)).await?;
+            listening.other_address = self.sample(&mut listening.workloads, began, Phase::BeforeFault).await?;
             let open = listening.workloads.iter().filter(|one| one.obstacle.is_none() && !one.has_settled());
             Ok(self.pending("to listen", began, open.map(|one| (one.start_deadline(), one))))
         })
@@ -142,7 +163,7 @@ impl Run {
         let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
         let earlier = self.error_counts().await?;
         let waited: Result = wait::poll(EVERY, async || {
-            self.sample(&mut listening.workloads, began, |one| one.final_result().is_none().then_some(&mut one.after)).await?;
+            self.sample(&mut listening.workloads, began, Phase::AfterFault).await?;
             let open = listening.workloads.iter().filter(|one| listening.untestable(one).is_none() && one.final_result().is_none());
             let deadlines = open.map(|one| (limit_ms.unwrap_or_else(|| one.deadline(wait_ms)) + STEADY_MS, one));
             Ok(self.pending("to listen again", began, deadlines))
@@ -167,12 +188,7 @@ impl Run {
     }
 
     /// Adds one sample to a series of each workload. Returns an address that listens and is neither theirs nor that of a server.
-    async fn sample(
-        &self,
-        all: &mut [Listener],
-        began: u64,
-        series: fn(&mut Listener) -> Option<&mut Vec<Sample>>,
-    ) -> Result<Option<String>> {
+    async fn sample(&self, all: &mut [Listener], began: u64, phase: Phase) -> Result<Option<String>> {
         let list = match self.ask_all(&["CLIENT", "LIST"]).await? {
             Ok(list) => list,
             Err(NoAnswer::Silent) => return self.poll().await.map(|_| None),
@@ -186,9 +202,9 @@ impl Run {
         for listener in all {
             let key = listener.key();
             let own: Vec<Value> = pods.extract_if(.., |pod| is_of(pod, &key)).collect();
-            if series(listener).is_some() {
-                let sample = listener.sample(at_ms, &own, &connections);
-                series(listener).into_iter().for_each(|series| series.push(sample));
+            if listener.series(phase).is_some() {
+                let sample = listener.sample(phase, at_ms, &own, &connections);
+                listener.series(phase).into_iter().for_each(|series| series.push(sample));
             }
             connections.retain(|connection| !own.iter().any(|pod| has_ip(pod, connection.ip)));
         }
@@ -198,7 +214,7 @@ impl Run {
     }
 
     /// The replies of every Redis that no fault holds, one after the other.
-    async fn ask_all(&self, command: &[&str]) -> Result<std::result::Result<String, NoAnswer>> {
+    pub(super) async fn ask_all(&self, command: &[&str]) -> Result<std::result::Result<String, NoAnswer>> {
         let (view, mut text) = (self.view(), String::new());
         for (member, _) in view.redis().filter(|(member, _)| !self.is_held(member)) {
             let endpoint = self.deployment.endpoint(member)?;

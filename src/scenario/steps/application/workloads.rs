@@ -1,5 +1,6 @@
 //! Starts and restarts any workload, with proof that its processes are new.
 
+use super::temporary_files;
 use crate::{
     manifest::Workload,
     plan::spec::declare,
@@ -57,6 +58,9 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
     let (old, target) = (running(world, &workload).await?, world.stage.target().await?);
     let containers: Vec<ContainerRef> = old.iter().map(|pod| container_in(pod, container)).collect();
     if !hits_redis(world, &workload, Some(container), FaultKind::Kill).await? {
+        if let Some(first) = containers.first() {
+            temporary_files::qualify_kill(world, &workload, first).await?;
+        }
         faults::a_fault_begins(world, &format!("{name} is killed"));
         try_join_all(containers.iter().map(|container| kill_container(target.as_ref(), container, Kill::Kill))).await?;
     }

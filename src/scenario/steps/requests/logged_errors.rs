@@ -27,6 +27,10 @@ pub(super) fn state_errors(world: &mut World, answers: &[Answer]) {
     }
 }
 
+pub(super) fn is_clean(answer: &Answer) -> bool {
+    answer.status.is_success() && !answer.text.lines().any(has_error)
+}
+
 fn has_error(line: &str) -> bool {
     is_error_of_redis(reply_in(line)) || line.contains("Could not connect to ") || REFUSALS.iter().any(|start| line.contains(start))
 }

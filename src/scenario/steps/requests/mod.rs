@@ -13,6 +13,7 @@ mod disruption;
 mod field;
 pub(crate) mod form;
 mod interpretation;
+mod job_commands;
 mod judge;
 mod keys;
 mod lines;
@@ -59,6 +60,7 @@ use crate::{
 };
 use answer::{Answer, Kind, Origin};
 use cucumber::{gherkin, given, when};
+use job_commands::JobCommands;
 use send::{Action, Call, Leg, Request};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -177,11 +179,15 @@ declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
 #[when(expr = "the CronJob {string} is run{repetition}")]
 async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -> Step {
     let job = Box::pin(jobs::prepare(world, &name)).await?;
+    let commands = Box::pin(JobCommands::watch(world, &job.key)).await?;
     let origin = Origin { title: job.key.to_string(), place: Some(job.place.clone()), kind: Kind::Other };
     exchange(world, Action::Fixed(Box::new(Leg { origin, call: Call::Job(Box::new(job)) }), Vec::new()), repetition).await?;
     let answers = world.state.get::<Requests>().last.as_ref().map(|last| last.answers.clone()).unwrap_or_default();
     logged_errors::state_errors(world, &answers);
-    Ok(())
+    match commands {
+        Some(commands) if answers.iter().all(logged_errors::is_clean) => Box::pin(commands.qualify_success(world)).await,
+        _ => Ok(()),
+    }
 }
 
 /// Sends the request and keeps its answers for the checks that follow.

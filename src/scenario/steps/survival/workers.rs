@@ -8,7 +8,7 @@ use crate::{
     rules,
     rules::Facts,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, Step, World, caveat,
         stage::{assumed, live::pods_of, names},
         words,
     },
@@ -232,7 +232,26 @@ async fn the_workload_listens_again(world: &mut World, name: String, limit: word
         return Err(Failure::unforeseen("the When of the first fault"));
     }
     watch_listeners_again(world, &run, Some(limit.0)).await?;
+    qualify_lone_database(world, &run, &key)?;
     judge_listeners(world, &run, Some(&key))
+}
+
+/// Says so if the workload waits for jobs only in a database for which no other application is configured.
+fn qualify_lone_database(world: &mut World, run: &Run, key: &ObjectKey) -> Step {
+    let observation = run.observation.borrow();
+    let mut listeners = observation.listening.iter().flat_map(|listening| &listening.workloads);
+    let Some(own) = listeners.find(|listener| listener.key() == *key).map(|listener| &listener.databases) else { return Ok(()) };
+
+    let subject = world.stage.set()?.get(key).map(Object::subject).unwrap_or_default();
+    let others = run.plan.usage.connections.iter().filter(|connection| connection.clients.iter().any(|client| *client != subject));
+    let used: BTreeSet<u64> = others.filter_map(|connection| Some(connection.dial.as_ref()?.database.into())).collect();
+    if let (Some(database), Some(other)) = (own.first(), used.first())
+        && own.is_disjoint(&used)
+    {
+        let reason = format!("{subject} waits for jobs in database {database}, and the other applications are configured for {other}");
+        caveat::add(world, format!("alone in database {database}"), reason);
+    }
+    Ok(())
 }
 
 /// Each workload of `its applications run` is blocked and subscribed as before. It has 30 s, and more if it restarts.

@@ -1,0 +1,71 @@
+//! Asks Redis what became of the commands of a job. Its script may discard what `redis-cli` prints.
+
+use crate::{
+    manifest::{Index, ObjectKey, Workload, roles::Command},
+    scenario::steps::{Step, World, caveat, words},
+    survival::run::CommandStats,
+};
+use std::collections::BTreeSet;
+
+/// Scripts repeat these until Redis is up, the run sends them too, or Redis does not count them.
+const UNCOUNTED: [&str; 8] = ["auth", "cluster", "hello", "info", "ping", "role", "select", "sentinel"];
+
+/// The Redis commands in the scripts of a job, and their counts before it ran.
+pub(super) struct JobCommands {
+    job: ObjectKey,
+    names: BTreeSet<String>,
+    before: CommandStats,
+}
+
+impl JobCommands {
+    /// `None` if the job has no such commands, or Redis cannot be asked.
+    pub(super) async fn watch(world: &World, job: &ObjectKey) -> Step<Option<Self>> {
+        let set = world.stage.set()?;
+        let commands = set.get(job).and_then(Workload::of).map(|workload| Index::of(&set).commands(&workload)).unwrap_or_default();
+        let names: BTreeSet<String> = commands.iter().filter(|command| command.is_redis_cli()).filter_map(name_in).collect();
+        let Some(run) = world.engine.run.clone().filter(|_| !names.is_empty()) else { return Ok(None) };
+        Ok(run.command_stats().await?.map(|before| Self { job: job.clone(), names, before }))
+    }
+
+    /// For a job that succeeded and logged no error.
+    pub(super) async fn qualify_success(self, world: &mut World) -> Step {
+        let Self { job, names, before } = self;
+        let Some(run) = world.engine.run.clone() else { return Ok(()) };
+        let Some(after) = run.command_stats().await? else { return Ok(()) };
+        let counts: Option<Vec<_>> = names.iter().map(|name| Some((name.to_uppercase(), after.since(&before, name)?))).collect();
+        let Some(counts) = counts else { return Ok(()) };
+
+        let is_watched = |key: &ObjectKey| run.deployment.servers.iter().any(|server| server.role.id.workload == *key);
+        let has_other_redis = world.stage.roles()?.redis.iter().any(|redis| !is_watched(&redis.server.id.workload));
+        if let Some((name, _)) = counts.iter().find(|(_, count)| count.failed > 0 && count.succeeded == 0) {
+            let reason = format!("{job} exits with 0, and Redis answered each {name} with an error meanwhile; call `redis-cli -e`");
+            caveat::add(world, format!("although Redis refused {name}"), reason);
+        } else if !has_other_redis && counts.iter().all(|(_, count)| count.succeeded == 0) {
+            let names: Vec<&str> = counts.iter().map(|(name, _)| name.as_str()).collect();
+            let reason = format!("{job} exits with 0, and Redis ran no {} meanwhile", names.join(" or "));
+            caveat::add(world, format!("although Redis ran no command of {}", job.name), reason);
+        }
+        Ok(())
+    }
+}
+
+/// The Redis command that a call of `redis-cli` sends, in lower case.
+fn name_in(call: &Command) -> Option<String> {
+    const WITH_VALUE: [&str; 8] = ["-a", "-h", "-n", "-p", "-u", "--pass", "--pattern", "--user"];
+    let mut arguments = call.arguments().iter();
+    while let Some(word) = arguments.next() {
+        let name = match word.as_str() {
+            "--scan" => "scan".to_owned(),
+            "--rdb" => "sync".to_owned(),
+            "--eval" => "eval".to_owned(),
+            option if WITH_VALUE.contains(&option) => {
+                arguments.next();
+                continue;
+            }
+            name if words::Command::is_name(name) => name.to_lowercase(),
+            _ => continue,
+        };
+        return (!UNCOUNTED.contains(&name.as_str())).then_some(name);
+    }
+    None
+}
