@@ -31,7 +31,9 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         let why = "the published port opens a Redis without a password to other machines";
         return Some(facts.warn(why).at(place).fix("Publish the port on `127.0.0.1` only, remove it, or set `requirepass`."));
     }
-    let mut services = server.services.iter().filter_map(|service| facts.set.get(&service.key));
+    let of_pods = server.pod_services(facts.set);
+    let services = server.services.iter().chain(of_pods.iter().map(|(_, service)| service));
+    let mut services = services.filter_map(|service| facts.set.get(&service.key));
     let on_host = || Exposure::of_pod(&facts.workload(server).filter(|_| !facts.is_compose(server))?);
     let Exposure { object, pointer, .. } = services.find_map(|service| Exposure::of_service(facts.set.all, service)).or_else(on_host)?;
     Some(

@@ -34,7 +34,7 @@ use disk::{Disk, Written};
 pub use environment::Variable;
 use mounted::File;
 use program::Start;
-pub(crate) use proxy::{Listener, Proxy};
+pub(crate) use proxy::{Listener, ListenerKind, Proxy, is_tunnel};
 pub(crate) use script::{Command, Parent, Runs, commands_of, has_words, server_commands, with_arguments};
 use service_links::ServiceLinks;
 pub use tls::Tls;

@@ -325,7 +325,7 @@ impl Project {
                 self.record_ignored_in_application(object);
             }
         }
-        let listeners = Listener::all(&Index::of(&set), &Vec::from_iter(roles.servers()));
+        let listeners = Listener::with_gateways(&Index::of(&set), &Vec::from_iter(roles.servers()));
         for listener in &listeners {
             self.mark_open_listener(&mut set, listener);
         }

@@ -116,6 +116,14 @@ fn an_acl_file_overrides_the_password(#[case] users: &str, #[case] is_open: bool
 }
 
 #[rstest::rstest]
+#[case("redis-0", true)]
+#[case("other-0", false)]
+fn a_node_port_may_select_one_pod_by_its_name(#[case] pod: &str, #[case] is_exposed: bool) {
+    let set = set(&format!("service: {{type: NodePort, selector: {{statefulset.kubernetes.io/pod-name: {pod}}}}}"));
+    assert_eq!(findings(&set).iter().any(|finding| finding.id == "exposed-without-password"), is_exposed);
+}
+
+#[rstest::rstest]
 fn a_port_in_quotes_is_one_error(#[values("", "application: {REDIS_URL: 'redis://redis:6379'}")] client: &str
 ) {
     let all = findings(&set(&format!("service: {{ports: [{{port: '6379'}}]}}\n{client}")));

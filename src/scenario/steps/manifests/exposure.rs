@@ -12,7 +12,7 @@ use crate::{
 };
 use cucumber::then;
 
-/// Finds the ways from outside to Redis, a Sentinel or their proxies: Service types, external IPs, routes, host network and published ports.
+/// Finds the ways from outside to Redis, a Sentinel, a proxy or a console: Services, routes, tunnels, host network and published ports.
 #[then("no object exposes Redis outside the cluster")]
 async fn no_object_exposes_redis(world: &mut World) -> Step {
     let set = world.stage.whole_set().await?;
@@ -31,7 +31,7 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
 
     let openings = Openings::of(&set, &roles, &workloads);
     for sidecar in openings.sidecars {
-        let reason = format!("a port of {sidecar} is open to the outside, and the manifests do not show what it does with connections");
+        let reason = format!("{sidecar} is open to the outside, and the manifests do not show what it does with connections");
         caveat::add(world, format!("assuming that {sidecar} is no proxy for Redis"), reason);
     }
     let doubt = || Some("the manifests do not show whether this Sentinel belongs to this Redis".to_owned());

@@ -2,6 +2,7 @@
 
 pub(super) mod claims;
 mod cluster;
+mod endpoints;
 pub(super) mod exposure;
 pub(super) mod kustomization;
 mod openings;

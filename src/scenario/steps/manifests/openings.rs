@@ -1,9 +1,10 @@
 //! Finds the ports of a pod that are open to the outside, and decides for each whether it leads to Redis.
 
+use super::endpoints::{self, Selection};
 use crate::{
     manifest::{
         Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload, json,
-        roles::{Listener, Server, has_words},
+        roles::{Listener, ListenerKind, Server, has_words, is_tunnel},
     },
     rules::{Exposure, loopback_bind, push_new},
     scenario::steps::{
@@ -17,19 +18,21 @@ use serde_json::Value;
 #[derive(Default)]
 pub(super) struct Openings {
     pub(super) failures: Vec<Failure>,
-    /// The containers beside a server that have an open port, and are not known to forward it.
+    /// The tunnels, and the containers beside a server with an open port, that are not known to lead to it.
     pub(super) sidecars: Vec<String>,
 }
 
 impl Openings {
     pub(super) fn of(set: &ManifestSet, roles: &Roles, workloads: &[ObjectKey]) -> Self {
         let servers: Vec<&Server> = roles.servers().filter(|server| workloads.contains(&server.id.workload)).collect();
-        let listeners = Listener::all(&Index::of(set), &servers);
+        let listeners = Listener::with_gateways(&Index::of(set), &servers);
 
         let mut found = Self::default();
         for workload in set.workloads() {
             let key = workload.object.key();
-            let listeners: Vec<&Listener> = listeners.iter().filter(|listener| listener.id.workload == key).collect();
+            let own = listeners.iter().filter(|listener| listener.id.workload == key);
+            let (tunnels, listeners): (Vec<&Listener>, Vec<&Listener>) = own.partition(|listener| listener.kind == ListenerKind::Tunnel);
+            found.add_tunnels(&workload, &tunnels);
             if listeners.is_empty() {
                 continue;
             }
@@ -41,6 +44,20 @@ impl Openings {
             }
         }
         found
+    }
+
+    /// `known` are the tunnels of this workload that name a way to the servers. The routes of any other may be kept outside.
+    fn add_tunnels(&mut self, workload: &Workload<'_>, known: &[&Listener]) {
+        for container in workload.containers().filter(is_tunnel) {
+            let name = container.name();
+            let Some(tunnel) = known.iter().find(|tunnel| tunnel.id.pointer == container.pointer) else {
+                push_new(&mut self.sidecars, format!("container {name}"));
+                continue;
+            };
+            let seen = format!("{} opens a tunnel from the outside to Redis", workload.object.subject());
+            let failure = Failure::violated_at(tunnel.id.place.clone(), seen).fixed_by("Remove the route to Redis from the tunnel.");
+            self.add(if tunnel.is_certain { Behind::Redis } else { Behind::PossibleProxy(name.to_owned()) }, failure);
+        }
     }
 
     fn add(&mut self, behind: Behind, failure: Failure) {
@@ -81,6 +98,11 @@ struct Pod<'a> {
 }
 
 impl Pod<'_> {
+    /// What it is if it has no server.
+    fn noun(&self) -> &'static str {
+        if self.listeners.iter().all(|listener| listener.kind == ListenerKind::Console) { "web console" } else { "proxy" }
+    }
+
     fn behind(&self, port: Option<u16>) -> Behind {
         let is_on_loopback = |listener: &Listener| self.servers.iter().any(|one| one.id == listener.id && loopback_bind(one).is_some());
         let reachable = self.listeners.iter().filter(|listener| !is_on_loopback(listener));
@@ -172,6 +194,16 @@ fn of_services(set: &ManifestSet, pod: &Pod<'_>) -> Vec<Opening> {
             all.push(Opening { port, failure: failure.unless(Some(doubt.clone())) });
         }
     }
+
+    let ports: Vec<u16> = pod.listeners.iter().flat_map(|listener| listener.ports.clone()).collect();
+    for service in set.of_kind("Service") {
+        let Some(Selection { port, doubt }) = endpoints::selection(set, service, &pod.workload, &ports) else { continue };
+        // A proxy or console has a port such as 80, which says nothing about an unknown address.
+        if doubt.is_none() || !pod.servers.is_empty() {
+            let failures = of_service(set, service, pod).into_iter().map(|opening| opening.failure.unless(doubt.clone()));
+            all.extend(failures.take(1).map(|failure| Opening { port: Some(port), failure }));
+        }
+    }
     all
 }
 
@@ -188,7 +220,7 @@ fn of_service(set: &ManifestSet, service: &Object, pod: &Pod<'_>) -> Vec<Opening
     let mut all = Vec::new();
     for mut exposure in exposures {
         if pod.servers.is_empty() {
-            exposure.how += &format!(", in front of the proxy {}", pod.workload.object.key());
+            exposure.how += &format!(", in front of the {} {}", pod.noun(), pod.workload.object.key());
         }
         let entries = opened_ports(service, exposure.object);
         if entries.is_empty() {
@@ -220,7 +252,8 @@ fn violation(pod: &Pod<'_>, Exposure { object, pointer, how }: &Exposure<'_>) ->
         .titled(&format!("{} {how}", object.key()));
     // A proxy may serve more than Redis.
     if pod.servers.is_empty() {
-        return failure.fixed_by("Offer the proxy's port for Redis only inside the cluster, through a Service of its own.");
+        return failure
+            .fixed_by(format!("Offer the {}'s port for Redis only inside the cluster, through a Service of its own.", pod.noun()));
     }
 
     let change = match pointer.rsplit('/').next().unwrap_or_default() {

@@ -1,6 +1,6 @@
 //! Finds every port at which a connection ends up in Redis: its own, and those of the proxies and relays before it.
 
-use super::{config::Upstream, is_host_of, kind, program, texts};
+use super::{config::Upstream, gateways, is_host_of, kind, program, texts};
 use crate::manifest::{
     Container, Index, Workload, mentions_redis,
     roles::{ContainerId, Server, around},
@@ -14,10 +14,20 @@ const RELAYS: [(&str, &[&str]); 4] = [
     ("nginx", &["listen", "pass", "server"]),
 ];
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ListenerKind {
+    /// A server, or a proxy that passes its protocol on.
+    Direct,
+    Console,
+    /// It takes its connections from a server outside.
+    Tunnel,
+}
+
 /// A container that accepts connections for Redis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Listener {
     pub(crate) id: ContainerId,
+    pub(crate) kind: ListenerKind,
     /// Empty if the manifests do not show them.
     pub(crate) ports: Vec<u16>,
     /// Each of the ports is known to lead to Redis.
@@ -27,8 +37,18 @@ pub(crate) struct Listener {
 impl Listener {
     /// These servers, and whatever forwards to them, directly or through other proxies.
     pub(crate) fn all(set: &Index<'_>, servers: &[&Server]) -> Vec<Self> {
+        Self::before(set, servers, |kind| kind == ListenerKind::Direct)
+    }
+
+    /// The same with web consoles and tunnels.
+    pub(crate) fn with_gateways(set: &Index<'_>, servers: &[&Server]) -> Vec<Self> {
+        Self::before(set, servers, |_| true)
+    }
+
+    fn before(set: &Index<'_>, servers: &[&Server], counts: fn(ListenerKind) -> bool) -> Vec<Self> {
         let containers = set.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
         let mut routes: Vec<Forward<'_>> = containers.filter(|container| !container.init).flat_map(|one| forwards(set, &one)).collect();
+        routes.retain(|route| counts(route.listener.kind));
         let mut all: Vec<Self> = servers.iter().map(|server| Self::of_server(server)).collect();
 
         let mut next = 0;
@@ -45,7 +65,7 @@ impl Listener {
         let mut ports = vec![server.port];
         ports.extend(server.tls.as_ref().map(|tls| tls.port));
         ports.retain(|port| *port != 0);
-        Self { id: server.id.clone(), ports, is_certain: true }
+        Self { id: server.id.clone(), kind: ListenerKind::Direct, ports, is_certain: true }
     }
 
     pub(crate) fn may_have(&self, port: u16) -> bool {
@@ -78,11 +98,21 @@ impl Forward<'_> {
 }
 
 fn forwards<'s>(set: &Index<'_>, container: &Container<'s>) -> Vec<Forward<'s>> {
-    let forward = |ports, is_certain, upstreams| Forward {
+    let of_kind = |kind, ports, is_certain, upstreams| Forward {
         workload: container.workload,
-        listener: Listener { id: ContainerId::of(container), ports, is_certain },
+        listener: Listener { id: ContainerId::of(container), kind, ports, is_certain },
         upstreams,
     };
+    let forward = |ports, is_certain, upstreams| of_kind(ListenerKind::Direct, ports, is_certain, upstreams);
+
+    if let Some(ports) = gateways::console_ports(container) {
+        let hosts = gateways::console_hosts(&texts(set, container).join("\n"));
+        return vec![of_kind(ListenerKind::Console, ports, hosts.is_some(), hosts)];
+    }
+    if gateways::is_tunnel(container) {
+        let addresses = gateways::tunnel_addresses(&texts(set, container).join("\n"));
+        return vec![of_kind(ListenerKind::Tunnel, Vec::new(), true, Some(addresses))];
+    }
 
     let mut all = Vec::new();
     if let Some(kind) = kind(container) {

@@ -1,6 +1,7 @@
 //! Finds the proxies in front of Redis, and the Services through which clients reach them.
 
 mod config;
+mod gateways;
 mod listeners;
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,8 @@ use crate::manifest::{
     object::{index, json},
 };
 use config::{Kind, Purpose, Upstream};
-pub(crate) use listeners::Listener;
+pub(crate) use gateways::is_tunnel;
+pub(crate) use listeners::{Listener, ListenerKind};
 
 /// A container that forwards clients to Redis. It may be listed in [`Roles::clients`] as well.
 #[derive(Clone, Debug)]
