@@ -15,7 +15,7 @@ spec:
       containers: [{name: redis, image: "redis:7.0", args: [$1], volumeMounts: [{name: data, mountPath: /data}]}, $3]
 ---
 {apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
---- # pair: fields of the pod; options of the replica
+--- # pair: fields of the pod; options of the replica; commands before the master; its options
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: redis, namespace: shop}
@@ -35,7 +35,7 @@ spec:
             - sh
             - -c
             - |
-              if [ "$HOSTNAME" = redis-0 ]; then exec redis-server --appendonly yes --repl-diskless-sync-delay 0; fi
+              if [ "$HOSTNAME" = redis-0 ]; then $3 exec redis-server --appendonly yes --repl-diskless-sync-delay 0 $4; fi
               exec redis-server --replicaof redis-0.redis 6379 $2
           volumeMounts: [{name: data, mountPath: /data}]
 ---
@@ -43,7 +43,7 @@ apiVersion: v1
 kind: Service
 metadata: {name: redis, namespace: shop}
 spec: {clusterIP: None, selector: {app: redis}, ports: [{port: 6379}]}
---- # sentinels: quorum
+--- # sentinels: quorum; another line
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: sentinel, namespace: shop}
@@ -63,6 +63,7 @@ spec:
               until redis-cli -h redis-0.redis INFO replication | grep -q state=online; do sleep 0.2; done
               echo sentinel resolve-hostnames yes > /tmp/s.conf
               echo sentinel monitor main redis-0.redis 6379 $1 >> /tmp/s.conf
+              echo $2 >> /tmp/s.conf
               exec redis-sentinel /tmp/s.conf
 --- # pod: name; image; fields of the container; the file /conf/main.conf
 apiVersion: v1
@@ -125,6 +126,8 @@ metadata: {name: out, namespace: shop}
 spec: {podSelector: {matchLabels: {app: redis}}, policyTypes: [Egress], egress: [{to: [$1]}]}
 --- # budget: fields
 {apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: redis, namespace: shop}, spec: {selector: {matchLabels: {app: redis}}, $1}}
+--- # wide_budget: fields
+{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: all, namespace: shop}, spec: {selector: {matchExpressions: [{key: app, operator: Exists}]}, $1}}
 --- # password: value; fields of its volume
 {apiVersion: v1, kind: Secret, metadata: {name: login, namespace: shop}, stringData: {password: "$1"}}
 ---
@@ -148,3 +151,50 @@ spec: {groups: [{name: jobs, interval: $1, rules: [{alert: Full, expr: jobs > 5,
 services:
   redis: {image: "redis:7.0", $1}
   $2
+--- # probed: fields of the container; commands before Redis
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: redis, namespace: shop}
+spec:
+  serviceName: redis
+  selector: {matchLabels: {app: redis}}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: redis, image: "redis:7.0", command: [sh, -c, "$2 exec redis-server"], volumeMounts: [{name: data, mountPath: /data}], $1}]
+---
+{apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+--- # tls: the plain port; more arguments
+apiVersion: v1
+kind: Pod
+metadata: {name: redis, namespace: shop}
+spec:
+  containers:
+    - name: redis
+      image: redis:7.0
+      args: [--port, "$1", --tls-port, "6380", --tls-cert-file, /tls/tls.crt, --tls-key-file, /tls/tls.key, --tls-ca-cert-file, /tls/ca.crt, $2]
+      volumeMounts: [{name: tls, mountPath: /tls}]
+  volumes: [{name: tls, secret: {secretName: tls}}]
+--- # worker: script
+apiVersion: v1
+kind: Pod
+metadata: {name: work, namespace: shop}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers: [{name: main, image: "redis:7.0", command: [sh, -c, "$1"], volumeMounts: [{name: state, mountPath: /state}]}]
+  volumes: [{name: state, emptyDir: {}}]
+--- # endpoints: an address; port
+{apiVersion: v1, kind: Service, metadata: {name: public, namespace: shop}, spec: {type: NodePort, ports: [{port: 7000}]}}
+---
+{apiVersion: v1, kind: Endpoints, metadata: {name: public, namespace: shop}, subsets: [{addresses: [{$1}], ports: [{port: $2}]}]}
+--- # slice: host
+{apiVersion: v1, kind: Service, metadata: {name: public, namespace: shop}, spec: {ports: [{port: 7000}]}}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {name: public-1, namespace: shop, labels: {kubernetes.io/service-name: public}}
+addressType: FQDN
+endpoints: [{addresses: [$1]}]
+ports: [{port: 6379}]

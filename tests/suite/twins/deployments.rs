@@ -76,6 +76,16 @@ fn an_alert_waits_for_the_interval_of_its_group() {
 
 #[rstest]
 #[ignore = "slow: starts a deployment for each line"]
-fn a_check_of_a_run_holds_only_where_its_english_is_true(#[values("access", "placement", "replicas", "nothing")] group: &str) {
+fn a_check_of_a_run_holds_only_where_its_english_is_true(
+    #[values("access", "placement", "replicas", "nothing", "jobs", "tls")] group: &str,
+) {
+    run_group(group);
+}
+
+#[rstest]
+#[ignore = "slow: injects a fault for each line, and waits in real time"]
+fn a_check_after_a_fault_holds_only_where_its_english_is_true(
+    #[values("later", "listeners", "clocks", "probes", "budgets", "partitions")] group: &str,
+) {
     run_group(group);
 }

@@ -129,7 +129,9 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
         };
         // Without a server, silence would prove nothing.
         let reply = client.command(&strict, &["PING"]).await?;
-        if endpoint.tls.is_none() || !reply.is_pong() {
+        // Our client prefers a plain port to that of TLS. The search of the ports names it.
+        let lacks_tls = endpoint.tls.is_none() && member.server.tls.is_none();
+        if lacks_tls || !reply.is_pong() {
             let change = if endpoint.tls.is_none() {
                 "Set `tls-port` on every server."
             } else {
