@@ -84,10 +84,21 @@ impl ManifestSet {
         let is_unanimous = named.iter().all(|(other, _)| other == namespace);
         // Such a name leads to the object that is there already. This also rules out `default`.
         let is_taken = unplaced.iter().any(|object| index.named(object.kind(), namespace, object.name()).is_some());
-        if !is_unanimous || is_taken || is_nearly(namespace, DEFAULT) {
+        if !is_unanimous || is_taken || self.is_misspelt(namespace, &services) {
             return None;
         }
         Some(((*namespace).to_owned(), place.clone()))
+    }
+
+    /// Whether no object declares this namespace, and `default`, a declared one or one in a client's address is spelt nearly like it.
+    fn is_misspelt(&self, namespace: &str, services: &BTreeSet<&str>) -> bool {
+        let mut known: BTreeSet<&str> = self.objects.iter().map(Object::namespace).chain([DEFAULT]).collect();
+        known.extend(self.of_kind("Namespace").map(Object::name));
+        if known.contains(namespace) {
+            return namespace == DEFAULT;
+        }
+        known.extend(named_namespaces(self.objects.iter(), services).into_iter().map(|(name, _)| name));
+        known.iter().any(|other| is_nearly(namespace, other))
     }
 }
 
@@ -164,6 +175,9 @@ mod tests {
     #[case::two_namespaces("redis.shop.svc,redis.blog.svc", "", None, "default")]
     #[case::only_a_client("redis-0.redis", CLIENT, None, "default")]
     #[case::a_client_that_disagrees(OWN, CLIENT, None, "shop")]
+    #[case::mistyped("redis.payemnts.svc", "{apiVersion: v1, kind: Namespace, metadata: {name: payments}}", None, "default")]
+    #[case::declared("redis.payments.svc", "{apiVersion: v1, kind: Namespace, metadata: {name: payments}}", None, "payments")]
+    #[case::mistyped_for_a_client("redis.payemnts.svc", &CLIENT.replace("blog", "payments"), None, "default")]
     #[case::default_is_written(OWN, "{apiVersion: v1, kind: Secret, metadata: {name: a, namespace: default}}", None, "default")]
     #[case::the_service_exists(OWN, "{apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}}", None, "default")]
     fn only_the_servers_show_the_namespace(#[case] host: &str, #[case] more: &str, #[case] stated: Option<&str>, #[case] expected: &str) {

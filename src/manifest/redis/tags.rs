@@ -60,6 +60,22 @@ const VERSIONS: &[Row] = &[
     row(Product::Valkey, (9, 2), 81, ""),
     row(Product::Valkey, (10, 0), 82, ""),
 ];
+/// Settings that came with a version up to 7.0, which every stand-in may have.
+const EARLY_SETTINGS: &[((u32, u32), &str)] = &[
+    ((6, 0), "aclfile acllog-max-len io-threads io-threads-do-reads lazyfree-lazy-user-del masteruser repl-diskless-load tls-port user"),
+    (
+        (6, 2),
+        "acl-pubsub-default cluster-allow-replica-migration lazyfree-lazy-user-flush maxmemory-eviction-tenacity proc-title-template \
+        replica-announced sanitize-dump-payload set-proc-title",
+    ),
+    (
+        (7, 0),
+        "aof-timestamp-enabled appenddirname busy-reply-threshold cluster-announce-hostname cluster-port cluster-preferred-endpoint-type \
+        enable-debug-command enable-module-command enable-protected-configs hash-max-listpack-entries hash-max-listpack-value \
+        latency-tracking list-max-listpack-size maxmemory-clients repl-diskless-sync-max-replicas shutdown-on-sigint shutdown-on-sigterm \
+        shutdown-timeout zset-max-listpack-entries zset-max-listpack-value",
+    ),
+];
 /// The commands and subcommands that came with a version of Redis.
 const NEW_COMMANDS: &[((u32, u32), &str)] = &[
     ((6, 0), "ACL HELLO LPOS"),
@@ -191,6 +207,16 @@ impl ImageRef {
         first_version_with(name).is_some_and(|since| since > self.versions()[1])
     }
 
+    /// Whether it is an official Redis, and the setting came after every version that its tag may stand for.
+    pub(crate) fn lacks_setting(&self, name: &str) -> bool {
+        let newest = self.versions()[1];
+        let has_it = |names: &str| names.split_whitespace().any(|new| new == name);
+        let is_early = EARLY_SETTINGS.iter().any(|(since, names)| has_it(names) && newest < *since);
+        // A version between two rows may have a setting of the later one.
+        let is_late = VERSIONS.windows(2).any(|rows| has_it(rows[1].new_settings) && newest <= rows[0].since);
+        self.family() == Some(Family::Redis) && (is_early || is_late)
+    }
+
     /// Whether it may have a setting that a plain Redis 7.0 lacks.
     pub(crate) fn may_add_setting(&self, name: &str) -> bool {
         self.adds_setting(name) || self.rows(self.versions()[1]).any(|row| row.new_settings.split_whitespace().any(|new| new == name))
@@ -251,6 +277,19 @@ mod tests {
     #[case("mirror.example/bitnami/redis:8.0", false)]
     fn only_a_version_tag_on_docker_hub_is_withdrawn(#[case] image: &str, #[case] expected: bool) {
         assert_eq!(ImageRef::parse(image).withdrawn_to().is_some(), expected);
+    }
+
+    #[rstest]
+    #[case("redis:6.2.14", "shutdown-timeout", true)]
+    #[case("redis:6", "lazyfree-lazy-user-flush", false)]
+    #[case("redis:7.0", "shutdown-timeout", false)]
+    #[case("redis:7.2", "hide-user-data-from-log", true)]
+    #[case("redis:7", "hide-user-data-from-log", false)]
+    #[case("redis:8.0", "replica-full-sync-buffer-limit", false)]
+    #[case("redis:alpine", "tls-auth-clients-user", false)]
+    #[case("valkey/valkey:7.2", "server-cpulist", false)]
+    fn a_setting_is_lacking_only_if_the_tag_is_surely_too_old(#[case] image: &str, #[case] setting: &str, #[case] lacks: bool) {
+        assert_eq!(ImageRef::parse(image).lacks_setting(setting), lacks);
     }
 
     #[test]

@@ -78,7 +78,10 @@ impl Sets {
             return None;
         }
         let subject = index.get(&own.workload)?.subject();
-        Some(format!("{subject} is tested in the place of {}: they are one set, and configured alike", others.join(", ")))
+        let others = others.join(", ");
+        Some(format!(
+            "{subject} is tested in the place of {others}: they are one set, and configured alike; the others are never restarted alone"
+        ))
     }
 
     /// Whether the event runs at the Redis with this index.

@@ -5,9 +5,9 @@ use crate::{
         assumption::{Effect, Topic},
         redact::Redactor,
     },
-    manifest::{ManifestSet, Roles, Workload, json::text},
+    manifest::{ManifestSet, Roles, Surroundings, Workload, complete, json::text},
     rules::{self, Category},
-    scenario::case::Subject,
+    scenario::{case::Subject, steps::stage::invented::invented_config},
     targets::image::Programs,
     verdicts::finding::{Finding, Severity},
 };
@@ -39,6 +39,10 @@ pub(crate) async fn obstacles(subject: &Subject, stand_ins: Option<&Programs>) -
     let mut lines: Vec<String> = untested.map(|untested| format!("{}: {}", untested.place, untested.reason)).collect();
 
     let roles = Roles::of(&set);
+    if roles.servers().any(|server| !server.config.missing.is_empty()) {
+        let completed = complete(&set, &Surroundings { nodes: &[], classes: &[], has_disks: false });
+        lines.extend(Roles::of(&completed.set).servers().filter_map(|server| invented_config(&roles, server)));
+    }
     for server in roles.servers() {
         let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) else { continue };
         lines.extend(workload.object.obstacle().map(|(place, reason)| format!("{place}: {reason}")));

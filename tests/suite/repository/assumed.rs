@@ -299,6 +299,8 @@ fn projects_get_the_answers_recorded_from_docker_compose() {
 #[case::a_bind_before_7("redis:6.2.5", "--protected-mode yes --bind 0.0.0.0", 0, "OWN-1")]
 #[case::no_bind("redis:6.2.5", "--protected-mode yes", 1, "error[protected-mode]")]
 #[case::a_bind_since_7("redis:7.0", "--protected-mode yes --bind 0.0.0.0", 1, "error[protected-mode]")]
+#[case::a_setting_of_a_later_version("redis:6.2.5", "--shutdown-timeout 5", 4, "too old for `shutdown-timeout`")]
+#[case::a_setting_of_its_version("redis:6.2.5", "--lazyfree-lazy-user-flush yes", 0, "OWN-1")]
 #[case::an_option_of_the_build("redis:7.0", "--activedefrag yes", 0, "OWN-1")]
 fn a_stand_in_takes_the_settings_as_its_image_does(#[case] image: &str, #[case] options: &str, #[case] exit: i32, #[case] words: &str) {
     verify(&compose(image, &format!("command: {options}")), &format!("Given Redis runs\n{PING}"), "").is(exit, &[words]);

@@ -88,6 +88,17 @@ fn only_a_member_that_differs_has_its_own_events(#[case] options: &str, #[case] 
     compose(["", "--replicaof a 6379", options], more).run("verify . --event failover,container-killed --dry-run").is(0, &[count]);
 }
 
+#[rstest]
+#[case::absent("", true)]
+#[case::present("{apiVersion: v1, kind: ConfigMap, metadata: {name: conf}, data: {redis.conf: appendonly yes}}", false)]
+fn the_dry_run_names_a_config_file_that_no_file_holds(#[case] more: &str, #[case] is_named: bool) {
+    let container = "{name: a, image: 'redis:7', args: [/conf/redis.conf], volumeMounts: [{name: conf, mountPath: /conf}]}";
+    let spec = format!("{{containers: [{container}], volumes: [{{name: conf, configMap: {{name: conf}}}}]}}");
+    let pod = format!("{{apiVersion: v1, kind: Pod, metadata: {{name: redis}}, spec: {spec}}}\n---\n{more}");
+    let answer = Repository::of(&[("redis.yaml", &pod)]).run("verify redis.yaml --dry-run");
+    assert_eq!(answer.output.contains("is in a ConfigMap or Secret that no file holds"), is_named, "{}", answer.output);
+}
+
 #[test]
 fn a_set_up_that_names_each_node_adds_no_run() {
     cluster(Some(CREATE)).run("verify . --event container-killed --dry-run").is(0, &["1 scenario;"]);
@@ -99,7 +110,7 @@ fn a_required_failover_counts_for_the_whole_set() {
     let repository = compose(["", "--replicaof a 6379", "--replicaof a 6379 --appendfsync no"], "");
     repository.write(&[("redis-conformance.yaml", "limits: {.: {require: [failover]}}")]);
     let answer = repository.run("verify . --event failover,container-terminated --require failover --format json");
-    answer.is(0, &["in the place of b", "\"failover_under\": \"Deployment default/a\""]);
+    answer.is(0, &["in the place of b", "the others are never restarted alone", "\"failover_under\": \"Deployment default/a\""]);
 }
 
 #[rstest]

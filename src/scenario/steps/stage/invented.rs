@@ -5,7 +5,10 @@ use crate::{
         assumption::{Assumption, Claim, Kind, Topic, hold},
         redact::names::{CREDENTIALS, mentions},
     },
-    manifest::{ManifestSet, Object, ObjectKey, Roles, Workload, roles::Variable},
+    manifest::{
+        ManifestSet, Object, ObjectKey, Roles, Workload,
+        roles::{Server, Variable},
+    },
     scenario::steps::{Failure, Step, stage::Stage},
 };
 
@@ -23,6 +26,13 @@ fn is_of_login(name: &str) -> bool {
 /// What to do about an object that no file holds.
 pub(crate) fn supply(key: &ObjectKey) -> String {
     format!("{key} is in no file: supply it by --with FILE")
+}
+
+/// Why a server cannot be tested whose config file exists only in a stand-in. `written` are the roles without the stand-ins.
+pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String> {
+    let same = written.servers().filter(|known| (&known.id.workload, &known.id.name) == (&server.id.workload, &server.id.name));
+    let (file, place) = same.flat_map(|known| &known.config.missing).find(|file| !server.config.missing.contains(file))?;
+    Some(format!("{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"))
 }
 
 fn invented(key: &ObjectKey) -> Assumption {
@@ -65,11 +75,8 @@ impl Stage {
                 continue;
             }
             let written = Roles::of(self.written()?.as_ref());
-            let mut missing = written.servers().filter(|written| written.id == *id).flat_map(|written| &written.config.missing);
-            if let Some((file, place)) = missing.find(|file| !server.config.missing.contains(file)) {
-                return Err(Failure::absent(format!(
-                    "{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"
-                )));
+            if let Some(reason) = invented_config(&written, server) {
+                return Err(Failure::absent(reason));
             }
             self.needs_real_variables(&id.workload, |container, name| container == id.name && !is_of_login(name))?;
             self.record_settings_of(&id.workload)?;

@@ -11,7 +11,7 @@ use crate::{
         case::FirstStart,
         steps::{
             Failure, Step, World,
-            stage::{assumed, live::pods_of, obstacles::without_redis},
+            stage::{assumed, invented::invented_config, live::pods_of, obstacles::without_redis},
         },
     },
     survival::{
@@ -103,11 +103,8 @@ pub(super) async fn objects_to_apply(world: &mut World) -> Step<Option<Vec<Objec
     // An empty stand-in for a config file would decide what Redis keeps.
     let as_written = Roles::of(&written);
     for (peer, _) in peers(&roles, &redis.role).into_iter().filter(|(peer, is_sentinel)| *is_sentinel || peer.id == server.id) {
-        let same = as_written.servers().filter(|known| (&known.id.workload, &known.id.name) == (&peer.id.workload, &peer.id.name));
-        if let Some((file, place)) = same.flat_map(|known| &known.config.missing).find(|file| !peer.config.missing.contains(file)) {
-            return Err(Failure::skipped(format!(
-                "{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"
-            )));
+        if let Some(reason) = invented_config(&as_written, peer) {
+            return Err(Failure::skipped(reason));
         }
     }
     let workloads = peers(&roles, &redis.role).into_iter().filter_map(|(peer, _)| set.get(&peer.id.workload));

@@ -2,11 +2,11 @@
 
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
-    manifest::roles::has_words,
+    manifest::roles::{Server, has_words},
     plan::spec::Property,
     scenario::{
         case::{Case, DEPLOYS},
-        steps::World,
+        steps::{World, stage::assumed},
     },
     survival::{
         Severity,
@@ -23,7 +23,8 @@ const LAYOUT_REQUESTS: [&str; 5] = ["cluster check", "cluster info", "cluster no
 pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Run) {
     let observation = run.observation.borrow().clone();
     let case = &world.stage.case;
-    world.stage.assumed.extend(assumptions(case, &observation));
+    let of_stand_ins = settings_of_later_versions(world, run);
+    world.stage.assumed.extend(assumptions(case, &observation).into_iter().chain(of_stand_ins));
 
     // An event reports them among its own findings.
     let has_failure = observation.failed_job.is_some() || !observation.early_starts.is_empty();
@@ -42,6 +43,27 @@ pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Run) {
 /// Whether [`record`] reports it for the whole system, so that no scenario warns of it.
 pub(super) fn is_error_of_system(symptom: &Symptom) -> bool {
     symptom.severity == Severity::Error && matches!(symptom.kind, SymptomKind::ClusterNotFormed | SymptomKind::StartedEarly { .. })
+}
+
+/// A stand-in has started with a setting on which its image would exit.
+fn settings_of_later_versions(world: &World, run: &Run) -> Vec<Assumption> {
+    let view = run.view();
+    let mut records = Vec::new();
+    for server in run.deployment.servers.iter().filter(|server| view.members.iter().any(|one| server.runs(one) && one.answers())) {
+        let Server { id, config, .. } = &server.role;
+        let image = run.plan.set.get(&id.workload).and_then(|object| object.str_at(&format!("{}/image", id.pointer))).unwrap_or_default();
+        if !assumed::is_stand_in(&world.stage, &run.plan.applied, image) {
+            continue;
+        }
+
+        for name in config.names().filter(|name| id.image.lacks_setting(name) && config.unknown(name).is_none()) {
+            let place = server.role.place_of_setting(name);
+            let text =
+                format!("{image} is too old for `{name}` ({place}), and only its stand-in starts with it; remove it, or use a later image");
+            records.push(Assumption::new(Kind::OtherVersion, Effect::Decides, name, text));
+        }
+    }
+    records
 }
 
 fn assumptions(case: &Case, observation: &Observation) -> Vec<Assumption> {
