@@ -124,8 +124,7 @@ with_source! {
         /// A folder of `.feature` files, or one file.
         features: Option<PathBuf>,
         /// The Markdown files that make the promises.
-        #[serde(default)]
-        documents: Vec<PathBuf>,
+        documents: Option<Texts>,
         /// Id of a guarantee → why it is not tested. Every report shows this.
         #[schemars(with = "Option<BTreeMap<String, String>>")]
         exempt: Option<BTreeMap<String, Spanned<Option<String>>>>,
@@ -150,6 +149,7 @@ impl<'de> Deserialize<'de> for Systems {
         for (name, Spanned { value: entry, referenced, .. }) in BTreeMap::<String, Spanned<Entry>>::deserialize(deserializer)? {
             let source = entry.source(&Source::default());
             let variants: BTreeMap<_, _> = entry.variants.iter().map(|(name, variant)| (name.clone(), variant.source(&source))).collect();
+            let documents: Vec<PathBuf> = items_or(entry.documents.as_ref(), &[]);
             let has_no_own_keys = source == Source::default() && variants.is_empty() && entry.start.is_none();
             match (entry.features, source.manifests.last().cloned()) {
                 (Some(features), Some(manifests)) => {
@@ -158,7 +158,7 @@ impl<'de> Deserialize<'de> for Systems {
                 (None, Some(_)) => {
                     systems.built_in.insert(name.clone(), Place { line: referenced.line(), ..Place::default() });
                 }
-                (None, None) if (!entry.documents.is_empty() || entry.exempt.is_some()) && has_no_own_keys => {}
+                (None, None) if (!documents.is_empty() || entry.exempt.is_some()) && has_no_own_keys => {}
                 (_, None) => return Err(D::Error::missing_field("manifests")),
             }
 
@@ -168,7 +168,7 @@ impl<'de> Deserialize<'de> for Systems {
                 systems.start.extend(entry.start.map(|start| (name.clone(), start)));
             }
             systems.exemptions.extend(entry.exempt.into_iter().flatten().map(|(id, reason)| Exemption::new(&name, id, &reason)));
-            systems.documents.insert(name, entry.documents);
+            systems.documents.insert(name, documents);
         }
         Ok(systems)
     }

@@ -156,7 +156,7 @@ fn is_named_after(redis: &Found<'_>, system: &BuiltIn) -> bool {
     text.split(|letter: char| !letter.is_alphanumeric()).any(|word| word.eq_ignore_ascii_case(system.name))
 }
 
-fn listed(paths: &[PathBuf]) -> String {
+pub(super) fn listed(paths: &[PathBuf]) -> String {
     paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")
 }
 

@@ -98,6 +98,18 @@ impl Subject {
         }
     }
 
+    /// What the nearest heading names; `None` if that is Redis and another server. The user has named the document, so it is about Redis.
+    fn of_section(document: &Markdown, index: Option<usize>) -> Option<Self> {
+        for above in document.lineage(index) {
+            match Self::of(&document.sections[above].heading) {
+                Some(Self::Both) => return None,
+                Some(subject) if !document.is_title(above) => return Some(subject),
+                Some(_) | None => {}
+            }
+        }
+        Some(Self::Redis)
+    }
+
     /// What it names, or else its lead, or else the sentence that it continues: "It keeps them for a day."
     fn of_statement(statement: &Statement, previous: Option<Self>) -> Option<Self> {
         let continued = previous.filter(|_| statement.words.starts_with("it|its|this|they|their|data|the data|keys"));
@@ -127,7 +139,7 @@ fn bodies(document: &Markdown, index: Option<usize>, topology: Topology) -> Vec<
     if above.has(IGNORED) || headings.iter().any(|heading| heading.eq_ignore_ascii_case("plan")) {
         return Vec::new();
     }
-    let of_section = document.lineage(index).map(heading_of).find_map(Subject::of).filter(|subject| *subject != Subject::Both);
+    let of_section = Subject::of_section(document, index);
     let name = index.map_or("", heading_of).split_whitespace().collect::<Vec<_>>().join(" ");
     let text = index.map_or(&document.preamble, |index| &document.sections[index].body);
     let heading = Words::of(&name);

@@ -5,6 +5,7 @@ mod draft;
 mod feature;
 mod job;
 mod links;
+mod manifests;
 #[cfg(test)]
 mod origin;
 mod start;
@@ -40,6 +41,7 @@ use anyhow::Context as _;
 use built_in::{DocumentedSystem, SystemSearch};
 use clap::Args;
 use links::Links;
+use manifests::Manifests;
 use serde_json::Value;
 use std::{
     cmp::Reverse,
@@ -94,6 +96,8 @@ struct Found<'d> {
 /// The Redis that the feature is about.
 struct Example<'f> {
     found: &'f Found<'f>,
+    /// The manifests of its system.
+    manifests: Manifests,
     /// What tells it from the other Redis of its system.
     name: String,
     topology: Topology,
@@ -130,8 +134,8 @@ impl Init {
 
         let mut entries = String::new();
         for system in built_in.iter().filter(|system| !config.systems.sources.contains_key(system.name)) {
-            let _ =
-                write!(entries, "  {}:\n{}", system.name, self.source_keys(system.redis, &system.manifests, &system.documents, &config));
+            let manifests = Manifests { paths: system.manifests.clone(), with: system.redis.deployment.candidate.with.clone() };
+            let _ = write!(entries, "  {}:\n{}", system.name, self.source_keys(&manifests, &system.documents, &config));
         }
         let are_needed = !entries.is_empty() || (example.is_some() && !documents.is_empty());
         entries.extend(example.as_ref().map(|example| self.entry(example, (&system, &feature_file), &documents, &config)));
@@ -207,7 +211,8 @@ impl Init {
         ranked.sort_by_cached_key(|one| {
             let candidate = &one.deployment.candidate;
             (
-                Reverse(links.count(&one.files())),
+                links.applied.iter().position(|file| *file == one.own_file()).unwrap_or(usize::MAX),
+                Reverse((links.named.contains(&one.own_file()), links.count(&one.files()))),
                 !candidate.with.is_empty() || !candidate.is_one_path(),
                 Reverse(one.usage.connections.len()),
                 one.is_replica,
@@ -215,21 +220,27 @@ impl Init {
         });
         let (options, runtime) =
             (LoadOptions::new(self.charts.charts().options(&self.values, &[], config), Trust::inherited()), runtime()?);
-        Ok(ranked.into_iter().find_map(|one| {
-            let deployment = runtime.block_on(Box::pin(Candidate::of_paths(&one.paths(), &options).load(&options)));
-            Example::of(one, &deployment.loaded.ok()?.0, &deployment.roles)
-        }))
+        for one in ranked {
+            for manifests in Manifests::choices(one, links) {
+                let deployment = runtime.block_on(Box::pin(Candidate::of_paths(&manifests.paths, &options).load(&options)));
+                let Ok((set, _)) = &deployment.loaded else { continue };
+                if let Some(example) = Example::of(one, manifests, set, &deployment.roles) {
+                    return Ok(Some(example));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// The entry under `systems` for the new feature.
     fn entry(&self, example: &Example<'_>, (system, feature): (&str, &str), documents: &[Markdown], config: &Config) -> String {
         let documents: Vec<PathBuf> = documents.iter().map(|document| document.path.clone()).collect();
-        let keys = self.source_keys(example.found, &example.found.paths(), &documents, config);
+        let keys = self.source_keys(&example.manifests, &documents, config);
         format!("  {system}:\n    features: {}\n{keys}{}", from_config(Path::new(feature), config), example.start)
     }
 
     /// The keys of a system that name its manifests and documents.
-    fn source_keys(&self, redis: &Found<'_>, paths: &[PathBuf], documents: &[PathBuf], config: &Config) -> String {
+    fn source_keys(&self, Manifests { paths, with }: &Manifests, documents: &[PathBuf], config: &Config) -> String {
         let text = |path: &Path| from_config(path, config);
         let texts = |paths: &[PathBuf]| paths.iter().map(|path| text(path)).collect::<Value>();
         let charts = self.charts.charts();
@@ -237,7 +248,7 @@ impl Init {
         let remark = if set == charts.set { "" } else { LEFT_OUT };
         let keys = [
             ("manifests", if paths.len() == 1 { Value::from(text(&paths[0])) } else { texts(paths) }),
-            ("with", texts(&redis.deployment.candidate.with)),
+            ("with", texts(with)),
             ("values", texts(&self.values)),
             ("set", set.into()),
             ("version", charts.chart_version.into()),
@@ -253,6 +264,12 @@ impl Init {
 }
 
 impl<'d> Found<'d> {
+    /// The file of its workload, as a real path.
+    fn own_file(&self) -> PathBuf {
+        let server = self.deployment.roles.servers().find(|server| server.id.workload == self.workload);
+        server.map(|server| real(&server.id.place.file)).unwrap_or_default()
+    }
+
     /// The paths of its deployment, and the file of its workload.
     fn files(&self) -> Vec<PathBuf> {
         let servers = self.deployment.roles.servers().filter(|server| server.id.workload == self.workload);
@@ -282,7 +299,7 @@ impl<'d> Found<'d> {
 }
 
 impl<'f> Example<'f> {
-    fn of(found: &'f Found<'f>, set: &ManifestSet, roles: &Roles) -> Option<Self> {
+    fn of(found: &'f Found<'f>, manifests: Manifests, set: &ManifestSet, roles: &Roles) -> Option<Self> {
         let key = &found.workload;
         let redis = roles.redis.iter().find(|redis| redis.server.id.workload == *key)?;
         let others =
@@ -296,7 +313,7 @@ impl<'f> Example<'f> {
             is_cluster: redis.is_cluster(),
             is_compose: set.get(key)?.is_of_compose(),
         };
-        Some(Self { found, name, topology, start: start::key(set, roles) })
+        Some(Self { found, manifests, name, topology, start: start::key(set, roles) })
     }
 
     fn write_feature(
@@ -315,7 +332,7 @@ impl<'f> Example<'f> {
             let choice = if deployments > 1 { " For another deployment, run `init PATH`." } else { "" };
             let workload = self.found.workload.to_string();
             let workload = if self.topology.is_compose { in_compose_words(&workload) } else { workload };
-            let about = format!("It is about {workload} (manifests: {}).{choice}", self.found.deployment.candidate.name());
+            let about = format!("It is about {workload} (manifests: {}).{choice}", built_in::listed(&self.manifests.paths));
             let _ = write!(out, "{}", inert(&format!("{about}\n{summary}")));
         }
         Ok(())

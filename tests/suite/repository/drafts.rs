@@ -112,6 +112,46 @@ fn the_feature_is_about_the_manifests_that_the_document_links(#[case] link: &str
     repository.run("init --document docs/redis.md").is(0, &[&format!("It is about StatefulSet {folder}/redis")]);
 }
 
+#[rstest]
+#[case("Tea shop")]
+#[case("Orders in Postgres")]
+fn a_named_document_is_about_redis_whatever_its_title(#[case] title: &str) {
+    let document = format!("# {title}\n\nBaskets survive a restart.\n\n## Lifetimes\n\nCoupons expire after 3 days.\n");
+    let repository = Repository::of(&[("redis.yaml", &redis("shop")), ("README.md", &document)]);
+    repository.run("init --document README.md").is(0, &["Rules with a scenario: 1; drafts, which are not tested: 1"]);
+}
+
+#[rstest]
+#[case::applied("Run `kubectl apply -f k8s/large.yaml`.", r#"["k8s/large.yaml","k8s/login.yaml"]"#)]
+#[case::with_the_application("kubectl apply -f k8s/large.yaml\n\nIt serves web.yaml.", r#"["k8s/large.yaml","web.yaml","k8s/login.yaml"]"#)]
+#[case::the_first_of_two(
+    "`kubectl apply -f k8s/small.yaml` or `kubectl apply -f k8s/large.yaml`",
+    r#"["k8s/small.yaml","k8s/login.yaml"]"#
+)]
+fn the_system_has_what_the_document_applies_and_no_alternative(#[case] text: &str, #[case] manifests: &str) {
+    let variant = |name: &str| {
+        let settings = format!("---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: settings}}, data: {{size: {name}}}}}\n");
+        redis("shop").replace("{name: redis,", &format!("{{name: {name},")) + &settings
+    };
+    let repository = Repository::of(&[
+        ("k8s/large.yaml", &variant("large")),
+        ("k8s/small.yaml", &variant("small")),
+        ("k8s/login.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: login}}"),
+        ("web.yaml", "{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: web, image: 'web:1'}]}}"),
+        ("redis.md", &format!("# Redis\n\nA password is required.\n\n## Install\n\n{text}\n")),
+    ]);
+    repository
+        .shell("redis-conformance init k8s --document redis.md && cat redis-conformance.yaml")
+        .is(0, &[&format!("manifests: {manifests}")]);
+}
+
+#[test]
+fn a_note_that_is_no_yaml_does_not_stop_init() {
+    let repository =
+        Repository::of(&[("redis.yaml", &redis("shop")), ("notes/ideas.yml", "Ideas\n==\n  a: b: c\n"), ("redis.md", DOCUMENT)]);
+    repository.run("init --document redis.md").is(0, &["Wrote redis.feature", "(manifests: redis.yaml)"]);
+}
+
 #[test]
 fn line_ends_and_a_byte_order_mark_change_nothing() {
     let [plain, of_windows] = [DOCUMENT.to_owned(), format!("\u{feff}{}", DOCUMENT.replace('\n', "\r\n"))].map(|text| {
@@ -139,7 +179,7 @@ fn files_of_an_earlier_init_stay() {
 #[case::without_headings("redis.yaml", 2, "has no heading")]
 #[case::without_promises("other.md", 0, "no promise about Redis was found")]
 fn a_document_that_gives_no_rule_is_named(#[case] file: &str, #[case] code: i32, #[case] text: &str) {
-    let repository = Repository::of(&[("redis.yaml", &redis("shop")), ("other.md", "# Shop\n\nOrders survive a restart.\n")]);
+    let repository = Repository::of(&[("redis.yaml", &redis("shop")), ("other.md", "# Shop\n\nIt sells tea.\n")]);
     repository.run(&format!("init --document {file}")).is(code, &[file, text]);
     assert_eq!(repository.root().join("redis.feature").exists(), code == 0);
 }

@@ -1,0 +1,88 @@
+//! Chooses the plain manifests of a new system: what its documents apply, with their applications, and no alternatives.
+
+use super::{Found, links::Links};
+use crate::manifest::{
+    ManifestSet, Object, Roles,
+    guard::real,
+    inventory::{Kind, is_example},
+    is_kustomization_file, relative,
+};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// The keys `manifests` and `with` of a system.
+pub(super) struct Manifests {
+    pub(super) paths: Vec<PathBuf>,
+    pub(super) with: Vec<PathBuf>,
+}
+
+impl Manifests {
+    /// The best first. A folder with a file that is no manifest cannot be read as a whole, so its files are the last choice.
+    pub(super) fn choices(redis: &Found<'_>, links: &Links) -> Vec<Self> {
+        let whole = Self { paths: redis.paths(), with: redis.deployment.candidate.with.clone() };
+        let Some(own_files) = plain_files(redis) else { return vec![whole] };
+
+        let chosen = choose(&redis.own_file(), &own_files, links);
+        let is_whole = own_files == chosen.iter().cloned().collect();
+        let here = real(Path::new("."));
+        let files = Self { paths: chosen.iter().map(|file| relative(&here, file)).collect(), with: Vec::new() };
+        if is_whole { vec![whole, files] } else { vec![files, whole] }
+    }
+}
+
+/// The files that give the objects of a deployment; `None` if any is rendered.
+fn plain_files(redis: &Found<'_>) -> Option<BTreeSet<PathBuf>> {
+    let (set, releases) = redis.deployment.loaded.as_ref().ok()?;
+    if redis.deployment.candidate.kind != Kind::Manifests || !releases.declared.is_empty() {
+        return None;
+    }
+    let files: BTreeSet<PathBuf> = set.objects.iter().map(|object| real(&object.place.file)).collect();
+    files.iter().all(|file| ManifestFile::read(file).is_some()).then_some(files)
+}
+
+/// Of two files that define one object differently, the one that the documents apply or name wins.
+fn choose(of_redis: &Path, of_deployment: &BTreeSet<PathBuf>, links: &Links) -> Vec<PathBuf> {
+    let here = real(Path::new("."));
+    let is_applied = |file: &Path| links.applied.iter().any(|applied| applied == file);
+    let applied = links.applied.iter().filter(|_| is_applied(of_redis));
+    let named = links.named.iter().filter(|file| !is_example(&here, file));
+    let files = [of_redis].into_iter().chain(applied.chain(named).chain(of_deployment).map(PathBuf::as_path));
+
+    let mut chosen: Vec<ManifestFile> = Vec::new();
+    for file in files.filter(|file| file.starts_with(&here) || of_deployment.contains(*file)).filter_map(ManifestFile::read) {
+        // Servers that the documents leave out are alternatives, unless the documents do not say what to apply.
+        let may_have_servers = if is_applied(of_redis) { is_applied(&file.path) } else { of_deployment.contains(&file.path) };
+        let is_alternative = file.has_servers && !may_have_servers || chosen.iter().any(|other| other.conflicts_with(&file));
+        if !is_alternative {
+            chosen.push(file);
+        }
+    }
+    chosen.into_iter().map(|file| file.path).collect()
+}
+
+struct ManifestFile {
+    path: PathBuf,
+    objects: Vec<Object>,
+    /// Of Redis or Sentinel.
+    has_servers: bool,
+}
+
+impl ManifestFile {
+    /// `None` for anything but a file with objects of Kubernetes.
+    fn read(path: &Path) -> Option<Self> {
+        if !path.is_file() || is_kustomization_file(path) {
+            return None;
+        }
+        let set = ManifestSet::parse(&fs::read_to_string(path).ok()?, path).ok().filter(|set| !set.objects.is_empty())?;
+        let has_servers = Roles::of(&set).servers().next().is_some();
+        Some(Self { path: path.to_owned(), objects: set.objects, has_servers })
+    }
+
+    fn conflicts_with(&self, other: &Self) -> bool {
+        let differs = |own: &Object| other.objects.iter().any(|theirs| theirs.key() == own.key() && theirs.json != own.json);
+        self.path == other.path || self.objects.iter().filter(|object| object.kind() != "Namespace").any(differs)
+    }
+}
