@@ -11,7 +11,7 @@ use crate::{
     base::root::Root,
     config_file,
     config_file::Config,
-    manifest,
+    manifest::{self, compose::BuiltImage},
     report::{ColorWhen, Event, Style},
     scenario::{
         protocol::Request,
@@ -22,6 +22,7 @@ use crate::{
         docker,
         docker::{ContainerCommand, NodeImage},
         image::{Programs, is_without_registries, supply::Delivery},
+        image_store::Pull,
     },
     verdicts::Exit,
 };
@@ -105,7 +106,7 @@ fn get_images(config: &Config, what: &Selection, color: ColorWhen) -> Result<Del
         }
     };
     let programs = Programs::new(config.built_ins, &config.images);
-    let images = needed.into_iter().filter(|(image, _)| programs.needs_pull(image)).collect();
+    let images = needed.into_iter().filter(|(image, _)| programs.needs_pull(image)).map(as_in_docker).collect();
 
     let (events, receiver) = unbounded_channel();
     let progress = shown(&runtime, receiver, color)?;
@@ -115,6 +116,11 @@ fn get_images(config: &Config, what: &Selection, color: ColorWhen) -> Result<Del
         tracing::debug!("the progress thread panicked, which the panic hook has told");
     }
     Ok(delivery?)
+}
+
+/// An image that Compose has built has another name in Docker, and no registry has it.
+fn as_in_docker((image, policy): (String, Pull)) -> (String, Pull) {
+    BuiltImage::of(&image).map_or((image, policy), |built| (built.name(), Pull::Never))
 }
 
 /// The files and folders that the command reads.

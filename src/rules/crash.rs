@@ -49,7 +49,9 @@ impl FailedPod<'_> {
             let place = quoted(error).and_then(|name| place_of_text(self.workload, name));
             return Diagnosis::NotCreated { cause, place: place.unwrap_or_else(|| self.workload.place.clone()) };
         };
-        if error.contains(": starting the container: ") {
+        // Docker makes any mount point.
+        let lacks_mount_point = self.workload.is_of_compose() && error.contains("making the mount point");
+        if lacks_mount_point || error.contains(": starting the container: ") {
             return Diagnosis::Runtime(cause.text);
         }
         let (image, place) = image_of(self.workload, container).unwrap_or_else(|| (String::new(), self.workload.place.clone()));

@@ -9,7 +9,7 @@ use crate::{
         view::ProblemKind,
         wordings::{Logged, refused_lines},
     },
-    targets::Applied,
+    targets::{Applied, image::Programs},
 };
 
 /// The programs that may have run in the place of an image.
@@ -58,7 +58,24 @@ impl<'a> StandIn<'a> {
         let module = || lines().find(|line| Logged::ModuleNotOpened.is_in(line)).map(|line| self.lack("a module", line));
         let command = error.contains("no such file or directory").then(|| self.lack("a program", error));
         let build = || lines().find(|line| Logged::NotInBuild.is_in(line)).map(|line| self.lack("a build option", line));
-        command.or_else(|| self.lacks_program(lines())).or_else(module).or_else(build).or_else(|| self.lacks_setting(log))
+        let of_redis = || module().or_else(build).or_else(|| self.lacks_setting(log));
+        command
+            .or_else(|| self.lacks_program(lines()))
+            .or_else(of_redis)
+            .or_else(|| self.lacks_library(log))
+            .or_else(|| self.of_database(log))
+    }
+
+    /// A library of Python or Node that the image would bring.
+    fn lacks_library(self, log: &[String]) -> Option<Lack> {
+        let line = log.iter().find(|line| ["ModuleNotFoundError", "MODULE_NOT_FOUND"].iter().any(|error| line.contains(error)))?;
+        let remedy = "Put the libraries into the folder of the program, and start it from its virtual environment if it has one.";
+        Some(Lack { remedy: remedy.to_owned(), ..self.lack("a library", line) })
+    }
+
+    /// The stand-in for PostgreSQL has another version and fewer extensions, so none of its crashes says anything about the image.
+    fn of_database(self, log: &[String]) -> Option<Lack> {
+        Programs::is_postgres(self.image).then(|| self.lack("something that it needs to start", &log.join(" / ")))
     }
 
     /// A command that a start script does not find. The image may have it at any path.

@@ -195,7 +195,7 @@ fn an_unset_variable_is_named_once() {
 
 #[rstest]
 #[case::an_unknown_service("    image: redis:7\n    depends_on:\n      - cache\n", 3, &["compose.yaml:5:9: redis depends on cache", "add it or correct the name"])]
-#[case::no_image("    build: .\n", 4, &["redis is built and has no image", "docker compose build", r#""line": 3"#])]
+#[case::no_image("    build: .\n", 4, &["redis is built, and only its image shows", "docker compose build", r#""line": 3"#])]
 #[case::a_variable_that_decides("    image: redis:7\n    command: --appendonly ${AOF}\n", 4, &["the unset variable AOF decides `appendonly`"])]
 #[case::no_yaml("    image: [redis\n", 3, &["compose.yaml:"])]
 fn what_cannot_be_run_is_named_with_its_line(#[case] service: &str, #[case] code: i32, #[case] expected: &[&str]) {

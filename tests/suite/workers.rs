@@ -113,7 +113,12 @@ fn without_an_image_or_client_list_nothing_is_guessed() {
         "built": {"build": ".", "depends_on": ["redis"]},
         "worker": service(LOOPS),
     });
-    let expected = ["private not tested: the image", "built not tested: it has no image", "worker not tested: Redis refuses CLIENT LIST"];
+    let expected = [
+        "private not tested: the image",
+        "built not tested: the image",
+        "docker compose build built",
+        "worker not tested: Redis refuses CLIENT LIST",
+    ];
     verify("--user default on nopass ~* +@all -client", services, 4, &expected);
 }
 

@@ -3,6 +3,7 @@
 pub mod archive;
 #[cfg(any(feature = "docker", feature = "kube"))]
 pub(super) mod build;
+mod built;
 mod canary;
 mod command;
 mod entrypoint;
@@ -23,7 +24,7 @@ pub(crate) mod supply;
 
 use crate::{
     base::assumption::{Assumption, Kind},
-    manifest::ImageRef,
+    manifest::{ImageRef, compose::BuiltImage},
     plan::{built_in::BuiltIns, example_server::ExampleServer},
     targets::{
         Capability, Unsupported,
@@ -227,6 +228,11 @@ impl Programs {
         reference::is_official_redis(&ImageRef::parse(image))
     }
 
+    /// Whether the image is the official one of PostgreSQL.
+    pub(crate) fn is_postgres(image: &str) -> bool {
+        postgres::is_postgres(&ImageRef::parse(image))
+    }
+
     /// What runs in the place of an image that did not come from a registry, in words: where its tag asks for another version, where it is only
     /// a shell, and where its registry could not be asked.
     #[must_use]
@@ -350,6 +356,9 @@ impl Programs {
                 return Err(lacking(image, reason));
             }
             return Ok(named(&program.file_name().unwrap_or_default().to_string_lossy(), program, Vec::new()));
+        }
+        if let Some(built) = BuiltImage::of(image) {
+            return Err(lacking(image, built::why_missing(&built)));
         }
         if reference::repository(&reference) == CLIENT_IMAGE {
             return Ok(named("redis-conformance", &self.own, vec![PAUSE.into()]));

@@ -11,8 +11,12 @@ const PROGRAMS: [&str; 2] = ["initdb", "postgres"];
 /// Loaded by every new database.
 const MODULES: [&str; 2] = ["plpgsql.so", "dict_snowball.so"];
 
-/// The user of the official image for Alpine, and their group.
-const USER: u32 = 70;
+/// What the entry point and health checks call.
+const CLIENTS: [&str; 3] = ["pg_ctl", "pg_isready", "psql"];
+/// With this the entry point gives up root.
+const SETPRIV: &str = "/usr/bin/setpriv";
+const ENTRYPOINT: &str = "/usr/local/bin/postgres-entrypoint";
+const DATA: &str = "/var/lib/postgresql/data";
 
 /// Whether it is the official image, by whatever registry.
 pub(super) fn is_postgres(image: &ImageRef) -> bool {
@@ -32,14 +36,21 @@ pub(super) fn postgres(image: &str) -> Result<Image, Unsupported> {
     };
     // Where they are: they look for their modules beside the folder that they lie in.
     let bin = newest.join("bin");
-    let programs = PROGRAMS.map(|program| (bin.join(program).display().to_string(), bin.join(program))).into();
-    let environment = vec![("PATH".into(), format!("{}:{PATH}", bin.display()))];
+    let programs = PROGRAMS.into_iter().chain(CLIENTS).map(|program| bin.join(program)).chain([SETPRIV.into()]);
+    let programs = programs.filter(|path| path.is_file()).map(|path| (path.display().to_string(), path)).collect();
+    let environment = vec![("PATH".into(), format!("{}:{PATH}", bin.display())), ("PGDATA".into(), DATA.into())];
     let mut opened: Vec<PathBuf> = MODULES.map(|module| newest.join("lib").join(module)).into();
     opened.extend(newest.file_name().map(|version| PathBuf::from("/usr/share/postgresql").join(version)));
+
     // `initdb` wants to know who starts it.
-    let users = format!("root:x:0:0:root:/root:/bin/sh\npostgres:x:{USER}:{USER}::/var/lib/postgresql:/bin/sh\n");
-    let files = [(PathBuf::from("/etc/passwd"), (users.into_bytes(), 0o644, 0, 0))].into();
-    Ok(Image { programs, opened, files, environment, entrypoint: vec!["postgres".into()], ..base() })
+    let user = if image.contains("alpine") { 70 } else { 999 };
+    let users = format!("root:x:0:0:root:/root:/bin/sh\npostgres:x:{user}:{user}::/var/lib/postgresql:/bin/sh\n");
+    let script = include_bytes!("postgres-entrypoint.sh").to_vec();
+    let files = [("/etc/passwd".into(), (users.into_bytes(), 0o644, 0, 0)), (ENTRYPOINT.into(), (script, 0o755, 0, 0))].into();
+    let directories = [(DATA.into(), (0o777, user, user)), ("/run/postgresql".into(), (0o777, user, user))].into();
+
+    let entrypoint = vec![ENTRYPOINT.into()];
+    Ok(Image { programs, opened, files, directories, environment, entrypoint, command: vec!["postgres".into()], ..base() })
 }
 
 #[cfg(test)]

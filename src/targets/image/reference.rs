@@ -2,7 +2,7 @@
 
 use crate::{
     base::glob::Glob,
-    manifest::{Family, ImageRef},
+    manifest::{Family, ImageRef, compose::BuiltImage},
 };
 
 /// The repository as people write it: without the `library/` of Docker's own registry and of its mirror at Amazon.
@@ -58,6 +58,9 @@ pub(super) fn names(text: &str) -> Result<Names, &'static str> {
 
 /// Whether the user's pattern means it: with or without registry, with or without tag.
 pub(super) fn fits(image: &ImageRef, pattern: &str) -> bool {
+    if let Some(built) = BuiltImage::of(&image.to_string()) {
+        return built.config_keys().iter().any(|key| Glob::stars(pattern).matches(key));
+    }
     let (registry, repository) = (&image.registry, repository(image));
     let tag = image.tag.as_deref().unwrap_or(if image.digest.is_some() { "" } else { "latest" });
     let names = [

@@ -1,8 +1,8 @@
 //! Images that come from registries: each is pulled once a run, for all containers of it. It decides nothing about what else may stand for them.
 
-use super::{Image, base};
+use super::{Image, base, built};
 use crate::{
-    manifest::{ImageRef, json::text},
+    manifest::{ImageRef, compose::BuiltImage, json::text},
     targets::{
         image_store,
         image_store::{Account, AccountError, Config, Docker, ImageError, Lookup, Progress, Pull, Registries, Stage, Store, account},
@@ -121,7 +121,18 @@ impl Source {
         cell.get_or_init(pull).await;
     }
 
+    /// What `docker compose build` has left in Docker. A registry may have a stranger's image of that name, so none is asked.
+    fn of_compose(&self, image: &BuiltImage) -> Found {
+        match self.pull(&image.name(), Pull::Never) {
+            Err(missing) if missing.unasked => Err(Missing { reason: built::why_missing(image), unasked: false, ..missing }),
+            found => found,
+        }
+    }
+
     fn pull(&self, image: &str, policy: Pull) -> Found {
+        if let Some(built) = BuiltImage::of(image) {
+            return self.of_compose(&built);
+        }
         let policy = match self.supplied.get(image) {
             Some(Some(missing)) => return Err(missing.clone()),
             Some(None) if policy == Pull::Always => Pull::IfNotPresent,

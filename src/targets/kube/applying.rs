@@ -14,7 +14,7 @@ use crate::{
         assumption::{self, Assumption},
         wait::{Look, Until},
     },
-    manifest::{Container, Object, Place, Workload, json},
+    manifest::{Container, Object, Place, Workload, compose::BuiltImage, json},
     targets::{Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram, image::Programs},
 };
 use futures::future::{join, join_all, try_join_all};
@@ -97,6 +97,7 @@ impl Scenario {
                 use_imported_images(&mut outgoing.object, &workload);
                 applied.assumed.extend(self.cluster.programs.replace_commands(object, &mut outgoing.object));
             }
+            name_built_images(&mut outgoing.object, &workload, &self.cluster.programs);
             leave_out(&mut outgoing.object, &workload, absent);
         }
         applied.remove_missing_exporters(object, &mut outgoing.object);
@@ -214,7 +215,12 @@ impl Scenario {
         let judged = try_join_all(containers.iter().map(|container| async move {
             let image = container.json["image"].as_str().unwrap_or_default();
             let policy = container.json["imagePullPolicy"].as_str().unwrap_or_default();
-            let there = self.cluster.has_image(image, policy).await?;
+            let there = match built_image(image, &self.cluster.programs) {
+                Some(built) => {
+                    self.cluster.has_image(&built.name(), policy).await?.map_err(|reason| format!("{reason}; {}", built.remedy()))
+                }
+                None => self.cluster.has_image(image, policy).await?,
+            };
             Ok::<_, TargetError>((container, image, there))
         }))
         .await?;
@@ -242,6 +248,22 @@ impl Scenario {
 
 fn ignored(object: &Object, why: impl std::fmt::Display) -> Assumption {
     Assumption::harmless(assumption::Kind::Ignored, object.subject(), format!("{} at {}: {why}", object.key(), object.place))
+}
+
+/// `None` if a program of the config file stands in for it.
+fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage> {
+    BuiltImage::of(image).filter(|_| programs.image(image).is_err())
+}
+
+/// Gives the images that Compose has built the names that they have in Docker.
+fn name_built_images(outgoing: &mut Value, workload: &Workload<'_>, programs: &Programs) {
+    for container in workload.containers() {
+        if let Some(built) = built_image(json::text(container.json, "/image"), programs)
+            && let Some(container) = outgoing.pointer_mut(&container.pointer)
+        {
+            container["image"] = built.name().into();
+        }
+    }
 }
 
 /// With `Always`, the default for `latest` and for no tag, the kubelet would ask a registry in place of the image that the run imported.

@@ -181,3 +181,49 @@ fn in_docker_an_application_that_was_built_here_runs(#[case] prepare: fn() -> st
     let output = within(folder.path(), &["verify", "shop.yaml", "-v", target]).args(&workers::ARGUMENTS[1..]).output();
     workers::are_told_apart(&output.expect("the program starts"));
 }
+
+#[test]
+#[ignore = "slow: runs in Docker"]
+fn in_docker_a_built_service_runs_the_image_of_compose_with_its_own_files() {
+    let (_alone, folder) = (alone(), tempfile::tempdir().expect("a folder"));
+    let base = Built::redis("base", "");
+    let dockerfile = format!("FROM {}\nCOPY code /app/code\nCOPY code /app/node_modules/library\n", base.0);
+    let compose = "name: conformance-shop
+services:
+  redis: {image: BASE, command: redis-server}
+  web:
+    build: .
+    entrypoint: [sh, -c, 'read a </app/code/text; read b </app/node_modules/library/text; echo $$a $$b; exec redis-cli -h redis MONITOR']
+    restart: always
+    stop_grace_period: 1s
+    volumes: ['.:/app', /app/node_modules]
+";
+    let feature = r#"Feature: Shop
+  @SHOP-1
+  Rule: It starts
+    Scenario: with its files
+      Given Redis runs
+      Then the log of the workload "web" contains "tea tea" within 30 seconds
+"#;
+    fs::create_dir(folder.path().join("code")).expect("a folder");
+    for (name, text) in [
+        ("code/text", "tea\n"),
+        ("compose.yaml", &compose.replace("BASE", &base.0)),
+        ("shop.feature", feature),
+        ("redis-conformance.yaml", "systems: {shop: {features: shop.feature, manifests: compose.yaml}}"),
+    ] {
+        fs::write(folder.path().join(name), text).expect("written");
+    }
+    let cache = tempfile::tempdir().expect("a folder");
+    let verify = || run(within(folder.path(), &["verify", "shop"]).env("XDG_CACHE_HOME", cache.path()));
+
+    let (code, output) = verify();
+    assert!(code == Some(4) && output.contains("Docker has no image conformance-shop-web; run `docker compose build web`"), "{output}");
+
+    // Its name is the one that `docker compose build` gives.
+    let built = Built::new("web", &dockerfile, folder.path());
+    docker(&["tag", &built.0, "conformance-shop-web"]);
+    let _named = Built("conformance-shop-web".into());
+    let (code, output) = verify();
+    assert!(code == Some(0) && output.contains("with the image's own /app"), "{output}");
+}

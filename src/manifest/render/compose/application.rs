@@ -25,8 +25,8 @@ const DOCKERFILE: &str = "/dockerfile";
 const INCOMPLETE: &str = "/incomplete";
 /// Below this key is its restart policy. A Deployment always restarts.
 const RESTART_POLICY: &str = "/restart-policy";
-/// The image of a service that only has `build`.
-pub(crate) const UNBUILT_IMAGE: &str = "built.invalid/application";
+/// Below this key are the services of its `depends_on`.
+const DEPENDENCIES: &str = "/dependencies";
 
 /// When a container that has exited is started again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +71,10 @@ impl Project {
         for variable in self.incomplete.get(name).into_iter().flatten() {
             deployment.places.insert(format!("{INCOMPLETE}/{variable}"), self.place(name, "environment", variable));
         }
+        for other in map(service, "/depends_on").keys() {
+            deployment.places.insert(format!("{DEPENDENCIES}/{other}"), self.place(name, "depends_on", other));
+        }
+        self.describe_mounts(name, service, deployment);
         if service["build"].is_null() {
             return;
         }
@@ -119,7 +123,12 @@ impl Object {
         self.places.get(DOCKERFILE)
     }
 
-    pub(in crate::manifest) fn is_built(&self) -> bool {
+    /// Whether `depends_on` of a Compose service names the other one.
+    pub(crate) fn depends_on(&self, other: &Self) -> bool {
+        other.is_of_compose() && self.places.contains_key(&format!("{DEPENDENCIES}/{}", other.service_name()))
+    }
+
+    pub(crate) fn is_built(&self) -> bool {
         self.places.contains_key(BUILD)
     }
 

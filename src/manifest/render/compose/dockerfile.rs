@@ -25,6 +25,10 @@ const LONGEST_VALUE: usize = 1024;
 pub(super) struct RedisBuild {
     /// The Dockerfile, and what it copies.
     pub(super) files: BTreeSet<PathBuf>,
+    /// It has `CMD` or `ENTRYPOINT`.
+    pub(super) sets_command: bool,
+    /// One of those names Sentinel.
+    pub(super) starts_sentinel: bool,
 }
 
 impl Project {
@@ -42,7 +46,13 @@ impl Project {
         // A pattern stands for its folder.
         let fixed = |source: &String| source.split('/').take_while(|part| !part.contains(['*', '?', '$'])).collect::<PathBuf>();
         let copied = files_below(sources.map(|source| context.join(fixed(source))).collect(), &self.trust);
-        Some(RedisBuild { files: copied.into_iter().chain([file]).collect() })
+        let starts = instructions.iter().filter(|(name, _)| name == "CMD" || name == "ENTRYPOINT");
+        let start: Vec<&String> = starts.flat_map(|(_, words)| words).collect();
+        Some(RedisBuild {
+            files: copied.into_iter().chain([file]).collect(),
+            sets_command: !start.is_empty(),
+            starts_sentinel: start.iter().any(|word| word.contains("sentinel")),
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod application;
+mod built;
 mod canonical;
 mod command;
 mod development;
@@ -20,6 +21,7 @@ mod paths;
 mod port;
 mod resolve;
 mod security;
+mod sentinels;
 mod service;
 mod storage;
 #[cfg(test)]
@@ -47,7 +49,7 @@ use crate::{
         trust::Trust,
     },
     manifest::{
-        Edit, ImageRef, Index, ManifestError, ManifestSet, Object, Place, Roles, Untested,
+        Edit, Index, ManifestError, ManifestSet, Object, Place, Roles, Untested,
         object::{
             files,
             image::is_name_of_a_server,
@@ -62,7 +64,8 @@ use crate::{
     },
 };
 pub(crate) use addresses::{HOST_GATEWAY, HOST_NAME};
-pub(crate) use application::{Restart, UNBUILT_IMAGE};
+pub(crate) use application::Restart;
+pub(crate) use built::BuiltImage;
 pub(crate) use development::{Development, is_for_development};
 pub(crate) use dns::is_loopback;
 pub(in crate::manifest) use dns::{Dns, Lookup};
@@ -219,18 +222,11 @@ impl Project {
 
     /// A service without a known image: untested if it may be a Redis, otherwise a remark.
     fn leave_out(&self, name: &str, service: &Value, set: &mut ManifestSet) -> Option<Untested> {
-        let (place, reason) = if !text(service, "/image").is_empty() {
-            (
-                self.place(name, "build", ""),
-                format!("{name} is built on a Redis image, whose settings are unknown: name the server in `command`"),
-            )
-        } else if service["build"].is_null() {
+        let (place, reason) = if service["build"].is_null() {
             (self.place(name, "image", ""), format!("{name} has no image: name one, such as `image: redis:7`"))
         } else {
-            (
-                self.place(name, "build", ""),
-                format!("{name} is built and has no image: build it (`docker compose build`) and name the result by `image:`"),
-            )
+            let remedy = format!("name the server in `command`, and run `docker compose build {name}`");
+            (self.place(name, "build", ""), format!("{name} is built, and only its image shows how it starts: {remedy}"))
         };
         let has_unset_image = self.unset_in(name).any(|(_, usage)| usage.field == "image");
         if has_unset_image || self.looks_like_redis(name, service) {
@@ -253,13 +249,6 @@ impl Project {
         is_name_of_a_server(name) || starts_one || self.redis_build(service).is_some() || ports.any(|port| port.target == 6379)
     }
 
-    /// Whether only its Dockerfile shows that a service starts a Redis.
-    fn hides_redis(&self, service: &Value) -> bool {
-        ["command", "entrypoint"].iter().all(|field| service[field].is_null())
-            && ImageRef::parse(text(service, "/image")).family().is_none()
-            && self.redis_build(service).is_some()
-    }
-
     /// Changes with all that a service which cannot run is made from.
     fn fingerprint(&self, service: &Value) -> String {
         let volumes: Vec<String> = storage::named_volumes(service).map(|key| self.volume(&key)).collect();
@@ -273,15 +262,21 @@ impl Project {
         let mut taken = services.keys().cloned().collect();
         for (name, service) in services {
             let mut service = Cow::Borrowed(service);
-            if text(&service, "/image").is_empty() || self.hides_redis(&service) {
-                let reason = self.leave_out(name, &service, set);
-                if reason.is_some() || !concerns_redis {
-                    untested.extend(reason);
-                    continue;
-                }
-                // Only its connections are read. No registry has this name, and it gets no container.
-                let built = service.to_mut();
-                (built["image"], built["deploy"]) = (json!(UNBUILT_IMAGE), json!({ "replicas": 0 }));
+            let lacks_image = text(&service, "/image").is_empty();
+            let is_left_out = self.hides_redis(name, &service) || lacks_image && self.cannot_be_built(name, &service);
+            if is_left_out && let Some(reason) = self.leave_out(name, &service, set) {
+                untested.push(reason);
+                continue;
+            }
+            if lacks_image && !concerns_redis && !self.looks_like_redis(name, &service) {
+                continue;
+            }
+            if lacks_image {
+                service.to_mut()["image"] = json!(BuiltImage::new(text(&self.model, "/name"), name).reference());
+            }
+            if is_left_out {
+                // Only its connections are read.
+                service.to_mut()["deploy"] = json!({ "replicas": 0 });
             }
             let (mut objects, remarks) = Pod::of(self, name, &service, &names::substitute(name, &mut taken));
             self.describe_application(name, &service, &mut objects[0]);
@@ -320,6 +315,7 @@ impl Project {
                 object.set_obstacle(place, reason);
             }
         }
+        self.require_sentinels(&mut set, &roles);
         for object in set.objects.iter_mut().filter(|object| object.kind() == "Deployment") {
             if roles.servers().all(|server| server.id.workload.name != object.name()) {
                 self.record_ignored_in_application(object);

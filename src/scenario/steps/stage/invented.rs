@@ -44,6 +44,10 @@ fn missing_in(service: &Object) -> Option<Assumption> {
     if let Some(names) = service.unset_variables() {
         return Some(Assumption::hindering(Kind::Invented, service.subject(), format!("it may need the unset variables {names}")));
     }
+    if let Some(folder) = service.partly_bound_folders().next() {
+        let text = format!("it got only the top-level files of the folder that is bound at {folder}; put the others into its image");
+        return Some(Assumption::hindering(Kind::Ignored, service.subject(), text));
+    }
     hold(Claim::Failure, &[Topic::Start], &service.ignored_fields_of_application()).err().cloned()
 }
 

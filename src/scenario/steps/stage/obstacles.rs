@@ -2,11 +2,12 @@
 
 use crate::{
     base::assumption::{Assumption, Kind, Topic},
-    manifest::{Container, ManifestSet, ObjectKey, Roles, Workload},
+    manifest::{Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage},
     scenario::steps::{
         Failure, Step,
         stage::{Stage, workload::Redis},
     },
+    survival::run::peers,
     targets::{Capability, WithoutProgram},
 };
 use std::collections::BTreeSet;
@@ -38,6 +39,14 @@ impl Stage {
             let record = Assumption::hindering(Kind::StandIn, image, format!("no program stands in for {image}"));
             return Err(Failure::unsupported(Capability::Program(image.clone()), text).standing_at([place]).held_against(Some(record)));
         }
+
+        // Without one of its replicas or Sentinels, the set would only seem broken.
+        let roles = self.roles()?;
+        for (peer, _) in peers(&roles, &redis.role) {
+            if let Some(without) = applied.left_out(&peer.id.workload, &peer.id.name) {
+                return Err(missing_image(without, "program").standing_at([peer.id.place.clone()]));
+            }
+        }
         Ok(())
     }
 
@@ -57,7 +66,13 @@ impl Stage {
         self.may_start(workload)?;
         let applied = self.applied()?;
         if let Some(without) = applied.without_program.iter().find(|without| without.owner == *workload) {
-            return Err(missing_image(without, program));
+            // The message about an image without a name of its own has that command already.
+            let set = self.set()?;
+            let built = set.get(workload).filter(|service| service.is_built() && BuiltImage::of(&without.image).is_none());
+            return Err(match built {
+                Some(service) => missing_image(without, program).within(&format!("run `docker compose build {}`", service.written_name())),
+                None => missing_image(without, program),
+            });
         }
         let fixtures = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
         let programs: BTreeSet<_> = fixtures.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();

@@ -3,7 +3,7 @@
 use super::unless_stalled;
 use crate::{
     base::assumption::{Assumption, Kind},
-    manifest::{Index, Object, ObjectKey, Workload, compose::UNBUILT_IMAGE},
+    manifest::{Index, Object, ObjectKey, Workload},
     plan::spec::{Property, declare},
     rules,
     rules::Facts,
@@ -60,9 +60,6 @@ async fn start_applications(world: &mut World, run: &Run) -> Step<Vec<Listener>>
 
 /// Returns why it cannot run here. That keeps no other application from being tested.
 async fn apply_application(world: &mut World, mut object: Object) -> Step<Option<String>> {
-    if object.str_at("/spec/template/spec/containers/0/image") == Some(UNBUILT_IMAGE) {
-        return Ok(Some("it has no image: build it, and name the result by `image:`".into()));
-    }
     if let Some(pods) =
         object.json["spec"]["replicas"].as_u64().filter(|pods| *pods == 0 || *pods > MAX_PODS && object.kind() == "Deployment")
     {

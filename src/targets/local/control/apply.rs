@@ -1,7 +1,7 @@
 //! What happens to objects on their way in: refused by name, kept with a remark, or sent to the API server.
 
 use super::{
-    api,
+    api, autoscaler,
     cluster::Cluster,
     fields,
     json::{self, list, text},
@@ -15,7 +15,7 @@ use crate::{
         assumption::{Assumption, Kind, Topic},
         host::pods::POLLED_LIMITS,
     },
-    manifest::{Object, is_built_in, mentions_redis},
+    manifest::{ImageRef, Object, compose::BuiltImage, is_built_in, mentions_redis},
     targets::{Applied, Capability, Fixture, TargetError, Unsupported, WithoutProgram, image::Programs, local::runtime},
 };
 use serde_json::Value;
@@ -50,6 +50,8 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
         if let Some(record) = programs.leave_out_settings(|| images(cluster, objects), &mut outgoing) {
             applied.announce(record);
         }
+        applied.assumed.extend(programs.uncover_image_files(object, &mut outgoing));
+        autoscaler::keep_within_limits(objects, &mut outgoing, MAX_PODS);
         applied.remove_missing_exporters(object, &mut outgoing);
         applied.assumed.extend(life::give(object, &mut outgoing));
         api::put(&cluster.store, &outgoing, cluster.options.toleration).map_err(|refusal| refused(object, refusal))?;
@@ -76,24 +78,10 @@ fn judge(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Appli
     let remark = match kinds::of(&object.json) {
         Some(Handling::Served) => return workload(cluster, all, object, applied),
         Some(Handling::Kept(why)) => why.to_owned(),
-        Some(Handling::Judged) => {
-            let runs = |template: &Value| {
-                list(template, "/spec/containers").iter().any(|container| cluster.options.programs.image(text(container, "/image")).is_ok())
-            };
-            let target = &object.json["spec"]["scaleTargetRef"];
-            let live = cluster.store.all();
-            let others = all.iter().map(|object| &object.json).chain(live.iter().map(|object| &**object));
-            let hit = others.filter(|other| text(other, "/metadata/namespace") == object.namespace()).find(|other| {
-                let pointer = fields::pod_spec(text(other, "/kind")).and_then(|pointer| pointer.strip_suffix("/spec"));
-                pointer.and_then(|pointer| other.pointer(pointer)).is_some_and(runs)
-                    && target["kind"] == other["kind"]
-                    && target["name"] == other["metadata"]["name"]
-            });
-            if let Some(other) = hit {
-                return refuse(&format!("nothing is scaled by load here, and it targets {}", json::key(other)));
-            }
-            "kept, but nothing that runs here is concerned".to_owned()
-        }
+        Some(Handling::Judged) => match autoscaler::scaled_redis(cluster, all, object) {
+            Some(redis) => return refuse(&format!("nothing is scaled by load here, and it targets {redis}; test a copy without it")),
+            None => "nothing is scaled by load here; its workload keeps the written number of pods, within its limits".to_owned(),
+        },
         None if is_built_in(version) => return refuse(&format!("objects of kind {kind} ({version}) are not supported here")),
         None => format!("{version} is not known here, so that it is left out"),
     };
@@ -106,7 +94,7 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
     let programs = cluster.programs().clone();
     let runs = |container: &Value| programs.image(text(container, "/image")).is_ok();
     let records = fields::classify(object, &runs)?;
-    if list(spec, "/containers").iter().any(|container| mentions_redis(text(container, "/image"))) {
+    if list(spec, "/containers").iter().any(|container| mentions_redis(&ImageRef::parse(text(container, "/image")).repository)) {
         applied.assumed.extend(records);
     } else {
         applied.assumed.extend(records.into_iter().map(Assumption::in_application));
@@ -132,7 +120,8 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
             Err(missing) if Programs::is_redis(image) => return Err(missing),
             Err(missing) => {
                 let container = text(container, "/name").to_owned();
-                let reason = programs.fetched(image).and_then(Result::err).or(Programs::is_published(image).then_some(missing.reason));
+                let has_own_remedy = Programs::is_published(image) || BuiltImage::of(image).is_some();
+                let reason = programs.fetched(image).and_then(Result::err).or(has_own_remedy.then_some(missing.reason));
                 applied.without_program.push(WithoutProgram { owner: object.key(), container, image: image.to_owned(), reason });
             }
         }

@@ -4,6 +4,7 @@ mod addresses;
 mod admission;
 mod api;
 mod apply;
+mod autoscaler;
 mod clock;
 mod cluster;
 mod controllers;

@@ -25,6 +25,7 @@ mod services;
 mod start_error;
 pub mod storage;
 pub(super) mod syncs;
+mod virtual_env;
 
 pub use facts::{CgroupVersion, Facts, facts};
 pub use join::ExecError;

@@ -6,6 +6,7 @@
 use super::{
     ContainerSpec, Mount,
     plan::{Overlay, Plan},
+    virtual_env,
 };
 use crate::targets::image::skeleton::{self, below_root};
 use std::{
@@ -253,6 +254,7 @@ fn programs(tree: &Tree, spec: &ContainerSpec, binds: &mut Vec<Mount>) -> io::Re
         }
         let at = place.strip_prefix("usr/local").map_or_else(|_| tree.root.join(&place), |below| tree.local.join(below));
         let beside = shown_with_its_directory(&program, spec);
+        let environments = virtual_env::folders_for(&program, beside.as_ref().map(|shown| shown.source.as_path()));
         let seen = binds.iter().find(|bind| bind.read_only && program.starts_with(&bind.source) && !program.starts_with("/usr/local"));
         if !is_open(beside.as_ref().map(|shown| shown.source.as_path()), &program)? {
             if let Some(copy) = copies.get(&program) {
@@ -272,6 +274,21 @@ fn programs(tree: &Tree, spec: &ContainerSpec, binds: &mut Vec<Mount>) -> io::Re
             write(&at, b"", 0o755)?;
             binds.push(bind(program, place));
         }
+        show_in_place(tree, environments, binds)?;
+    }
+    Ok(())
+}
+
+/// Shows folders of this machine at their own paths, unless the container sees them there already.
+fn show_in_place(tree: &Tree, folders: Vec<PathBuf>, binds: &mut Vec<Mount>) -> io::Result<()> {
+    for folder in folders {
+        let target = below_root(&folder);
+        let is_of_the_machine = MACHINE.iter().any(|name| target.starts_with(name));
+        if is_of_the_machine || binds.iter().any(|shown| target.starts_with(&shown.target)) {
+            continue;
+        }
+        make_directories(&tree.root.join(&target))?;
+        binds.push(bind(folder, target));
     }
     Ok(())
 }

@@ -65,6 +65,7 @@ pub(super) fn specification(
         return Err("no command specified".into());
     }
     let mounts = volumes::mounts(container, volumes, &|name| given.get(name))?;
+    volumes::nested::make_mount_points(pod, &mounts).map_err(|error| format!("failed to make a mount point in a volume: {error}"))?;
     let context = &container["securityContext"];
     let reference = ImageRef::parse(text(container, "/image"));
     let volumes = unpacked.map_or_else(|| image.volumes_of_stand_in(&reference), |unpacked| unpacked.config().volumes.clone());

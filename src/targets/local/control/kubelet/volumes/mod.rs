@@ -1,6 +1,7 @@
 //! A pod's volumes as directories of this machine: made, filled, owned as the pod's security context asks.
 
 mod content;
+pub(super) mod nested;
 
 use super::super::{
     super::runtime::{Mount, storage},

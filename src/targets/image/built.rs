@@ -1,0 +1,48 @@
+//! Runs the images that `docker compose build` has left in Docker. Nothing is built here.
+
+use super::{Programs, WITHOUT, is_without_registries, skeleton::below_root};
+use crate::{
+    base::assumption::{Assumption, Effect, Kind, Topic},
+    manifest::{Object, compose::BuiltImage, json::text},
+};
+use serde_json::Value;
+use std::{fs, path::Path};
+
+const CONTAINER: &str = "/spec/template/spec/containers/0";
+
+/// With the remedy.
+pub(super) fn why_missing(image: &BuiltImage) -> String {
+    if is_without_registries() {
+        return format!("Docker is not asked for the image {}; unset {WITHOUT} and {}", image.name(), image.remedy());
+    }
+    format!("Docker has no image {}; {}", image.name(), image.remedy())
+}
+
+impl Programs {
+    /// Takes out the mounts that would hide the code and the libraries in a built image.
+    ///
+    /// Docker binds the whole source tree, and fills a new volume from the image. Here one would be incomplete and the other empty.
+    pub(in crate::targets) fn uncover_image_files(&self, service: &Object, outgoing: &mut Value) -> Option<Assumption> {
+        let mut folders: Vec<&str> = service.mounts_over_code().collect();
+        if folders.is_empty() {
+            return None;
+        }
+
+        let image = self.image(text(&service.json, &format!("{CONTAINER}/image"))).ok()?.unpacked?;
+        folders.retain(|folder| has_files(&image.tree().join(below_root(Path::new(folder)))));
+        if folders.is_empty() {
+            return None;
+        }
+
+        let mounts = outgoing.pointer_mut(&format!("{CONTAINER}/volumeMounts"))?.as_array_mut()?;
+        mounts.retain(|mount| !folders.contains(&text(mount, "/mountPath")));
+
+        let folders = folders.join(", ");
+        let reason = format!("{} ran the files that its image has at {folders}, without the mounts there", service.subject());
+        Some(Assumption::new(Kind::Caveat, Effect::Helps, format!("with the image's own {folders}"), reason).about(Topic::Applications))
+    }
+}
+
+fn has_files(folder: &Path) -> bool {
+    fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some())
+}
