@@ -59,6 +59,8 @@ pub(crate) enum Property {
     SendsHttpRequest,
     /// It leaves answers for the checks that follow.
     SendsRequest,
+    /// It keeps a part of the last answer under the name that is its last argument.
+    KeepsAnswer,
     /// The run knows each of its writes, and can read them back.
     RecordsWrites,
     /// It is a check that sends any command, which may write.

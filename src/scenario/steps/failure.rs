@@ -151,12 +151,21 @@ impl Failure {
 
     /// The same failure, whose text begins with the step or the line in which it happened.
     pub(super) fn within(mut self, step: &str) -> Self {
-        let text = match &mut self.why {
+        self.text_mut().insert_str(0, &format!("{step}: "));
+        self
+    }
+
+    /// The same failure, whose text ends with another one that may follow from it.
+    pub(super) fn followed_by(mut self, consequence: &Self) -> Self {
+        self.text_mut().push_str(&format!("\nafter that: {consequence}"));
+        self
+    }
+
+    fn text_mut(&mut self) -> &mut String {
+        match &mut self.why {
             Why::Violated(text) | Why::Skipped(text) | Why::Broken(text) => text,
             Why::Unsupported(unsupported) => &mut unsupported.reason,
-        };
-        text.insert_str(0, &format!("{step}: "));
-        self
+        }
     }
 
     /// Where in the manifests the fields stand that it speaks of.

@@ -1,15 +1,19 @@
 //! Finds the function of a step, and calls it.
 
 use super::{
-    Failure, RustStep, Step, World, call_rust_step,
+    Failure, RustStep, Step, World,
+    application::dependencies,
+    call_rust_step,
     codegen::{Attribute, Call, Regex, inventory},
     earlier_logs,
     faults::watch,
+    inspect,
+    requests::placeholders,
     rust_steps,
 };
 use crate::plan::spec::{
     definitions::{self, Definition},
-    expand,
+    expand, has_function,
 };
 use cucumber::{
     gherkin::{self, StepType},
@@ -94,9 +98,29 @@ impl BoundStep {
     /// Calls the function. A panic is a bug, which the panic hook reports; the scenario is still taken down.
     pub(crate) async fn call(&self, world: &mut World) -> Step {
         Box::pin(earlier_logs::follow(world)).await?;
-        let call = async |world: &mut World| (self.function.call)(world, self.context.clone()).await;
+        let context = self.context_with_kept_values(world)?;
+        let call = async |world: &mut World| (self.function.call)(world, context).await;
         let called = AssertUnwindSafe(Box::pin(watch::run_step(world, &self.context.step, call))).catch_unwind().await;
-        called.unwrap_or_else(|panic| Err(Failure::broken(panic_message(panic.as_ref()))))
+        match called {
+            // Any other step consists of such steps.
+            Ok(Err(failure)) if has_function(&self.context.step) => Err(Box::pin(dependencies::explain(world, failure)).await),
+            Ok(result) => result,
+            Err(panic) => Err(Failure::broken(panic_message(panic.as_ref()))),
+        }
+    }
+
+    fn context_with_kept_values(&self, world: &World) -> Step<Context> {
+        let Some(filled) = placeholders::filled(world, &self.context.step)? else { return Ok(self.context.clone()) };
+        let Some(Self { mut context, .. }) = self.function.bind(&filled) else {
+            return Err(Failure::broken(
+                "a kept value does not fit between the quotes of this step; use double quotes, or keep a smaller part",
+            ));
+        };
+        inspect(&filled).map_err(Failure::broken)?;
+
+        // `gate` admits a command by its text as it is written.
+        context.step.value.clone_from(&self.context.step.value);
+        Ok(context)
     }
 }
 

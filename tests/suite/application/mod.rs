@@ -1,16 +1,36 @@
 //! The steps for any application pass, fail and refuse as `steps.feature` says.
 
 use serde_json::Value;
-use std::process::Command;
+use std::{path::Path, process::Command};
+
+/// The report on a system whose config file is in this folder, below that of this file.
+fn verify(folder: &str, system: &str, evidence: &Path) -> Value {
+    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
+    program.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suite/application").join(folder));
+    let output = program.args(["verify", system, "--format", "json", "--evidence"]).arg(evidence).output().expect("the program");
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)))
+}
+
+#[test]
+fn a_request_uses_the_cookies_and_values_of_earlier_answers() {
+    let evidence = tempfile::tempdir().expect("a folder");
+    let report = verify("sessions", "portal", evidence.path());
+    let scenarios = report["guarantees"][0]["scenarios"].as_array().expect("scenarios");
+    assert_eq!(scenarios.len(), 6);
+    for scenario in scenarios {
+        let mut result = scenario.clone();
+        let name = result["scenario"].take();
+        let (outcome, part) = name.as_str().and_then(|name| name.split_once(':')).expect("an outcome and a text");
+        assert!(result["outcome"] == outcome && result.to_string().contains(part.trim()), "{scenario:#}");
+        assert_eq!(result["qualifiers"].to_string().contains("cookie"), part.contains("although"), "{scenario:#}");
+    }
+}
 
 #[test]
 #[ignore = "slow: runs many scenarios in real time"]
 fn each_scenario_has_the_outcome_in_its_name() {
     let evidence = tempfile::tempdir().expect("a folder");
-    let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
-    program.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/application"));
-    let output = program.args(["verify", "notes", "--format", "json", "--evidence"]).arg(evidence.path()).output().expect("the program");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
+    let report = verify(".", "notes", evidence.path());
     let scenarios = report["guarantees"][0]["scenarios"].as_array().expect("scenarios");
     assert_eq!(scenarios.len(), 14);
     for scenario in scenarios {

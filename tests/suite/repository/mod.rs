@@ -26,6 +26,7 @@ mod problems;
 mod procedures;
 mod races;
 mod secrets;
+mod services;
 mod sets;
 mod start;
 mod supplied;

@@ -1,5 +1,6 @@
 //! Steps for any application: wait for it, restart it.
 
+pub(super) mod dependencies;
 mod temporary_files;
 pub(super) mod workloads;
 

@@ -42,7 +42,7 @@ pub(in crate::scenario::steps) async fn run_step(
 ) -> Step {
     let index = world.step;
     let role = world.stage.case.scenario.steps.with_roles().nth(index).map(|(_, role)| role);
-    if role == Some(StepType::When) && !Property::OnlyWaits.is_of(step) {
+    if role == Some(StepType::When) && !Property::OnlyWaits.is_of(step) && !Property::KeepsAnswer.is_of(step) {
         record::current(world).started = Some(Instant::now());
     }
 
@@ -110,9 +110,9 @@ async fn prepare_step(world: &mut World, step: &gherkin::Step) -> Step {
 }
 
 fn may_end_pods(step: &gherkin::Step) -> bool {
-    use Property::{DisturbsCluster, OnlyWaits, RunsRunbook, SendsHttpRequest, SendsRedisCommand, SendsRequest};
+    use Property::{DisturbsCluster, KeepsAnswer, OnlyWaits, RunsRunbook, SendsHttpRequest, SendsRedisCommand, SendsRequest};
     // The run sees what a Redis command does. A fault of the cluster may take its API server away.
-    if [OnlyWaits, SendsRedisCommand, SendsHttpRequest, DisturbsCluster].iter().any(|property| property.is_of(step)) {
+    if [KeepsAnswer, OnlyWaits, SendsRedisCommand, SendsHttpRequest, DisturbsCluster].iter().any(|property| property.is_of(step)) {
         return false;
     }
     step.ty == StepType::When || RunsRunbook.is_of(step) || SendsRequest.is_of(step)

@@ -16,7 +16,7 @@ static GENERAL: &[Topic] = &[
             "the manifests of the variant {string}",
         ],
     ),
-    ("Requests", &["requests/mod.rs"]),
+    ("Requests", &["requests/mod.rs", "requests/cookies.rs", "requests/keep.rs"]),
     ("Checks", &["requests/check.rs", "there is no finding {string}", "recommendations.rs"]),
     (
         "Data",

@@ -3,6 +3,7 @@
 use super::{
     Exchange, Requests,
     answer::Answer,
+    cookies,
     disruption::count_downtime,
     form::{no_answer, require_order},
     judge::judge,
@@ -60,6 +61,10 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
         exchange.record(world);
     }
     super::unused_status::record(world, &exchange.answers, &check);
+    let judged = match check.subject {
+        Subject::Answers(_) | Subject::Reading(Reading::Log(_)) => judged.map_err(|failure| cookies::explain(world, failure)),
+        Subject::Reading(_) => judged,
+    };
     let is_timed = wait != Wait::No || check.part == Part::Duration;
     let seen = judged.map_err(|failure| match world.engine.run.as_ref().filter(|_| is_timed) {
         Some(run) => unless_stalled(run, failure),
@@ -74,7 +79,7 @@ async fn check(world: &mut World, part: Part, subject: Subject, comparison: Comp
 }
 
 /// The exchange of the last `Given` or `When`. An answer from before a restart says nothing about the time after it.
-fn last(world: &World, which: Which) -> Step<Exchange> {
+pub(super) fn last(world: &World, which: Which) -> Step<Exchange> {
     let steps = &world.stage.case.scenario.steps;
     let is_current = |exchange: &Exchange| steps.iter().take(world.step).skip(exchange.step + 1).all(|step| step.ty == StepType::Then);
     let exchange = world.state.get::<Requests>().last.clone().filter(is_current);

@@ -1,5 +1,6 @@
 //! The mistakes in requests and checks that show in their text. A run and a dry run refuse them alike.
 
+use super::placeholders;
 use crate::{
     plan::spec::Property,
     scenario::steps::{
@@ -21,6 +22,7 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
     if earlier.iter().any(|step| RustStep::of(step).is_some()) {
         return Ok(());
     }
+    placeholders::validate(steps, index)?;
     if let Some(which) = checked_answers(step) {
         let action = earlier.iter().rfind(|step| step.ty != StepType::Then && checked_answers(step).is_none());
         let request = action.filter(|step| Property::SendsRequest.is_of(step)).ok_or_else(|| no_answer(action))?;
@@ -41,10 +43,17 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
     let arguments = Property::SendsHttpRequest.arguments(step).unwrap_or_default();
     let [method, path, ..] = arguments[..] else { return Ok(()) };
     require_method(method)?;
+    // A kept value may be the whole path.
+    if path.starts_with("${") && steps.iter().any(|step| Property::KeepsAnswer.is_of(step)) {
+        return Ok(());
+    }
     require_path(&unescaped(path))
 }
 
 fn checked_answers(step: &gherkin::Step) -> Option<Which> {
+    if Property::KeepsAnswer.is_of(step) {
+        return Some(Which::Each);
+    }
     if let Subject::Answers(which) = Check::of_step(&step.value)?.subject { Some(which) } else { None }
 }
 

@@ -43,11 +43,12 @@ pub(super) fn mark_unknown(world: &mut World, answers: &mut [Answer]) {
 }
 
 fn may_lose_data(step: &Step) -> bool {
-    use Property::{OnlyReads, OnlyWaits, SendsHttpRequest, SendsRedisCommand, StartsRedis};
+    use Property::{KeepsAnswer, OnlyReads, OnlyWaits, SendsHttpRequest, SendsRedisCommand, StartsRedis};
     if let Some(line) = SendsRedisCommand.first_argument(step) {
         return line.parse::<Command>().is_ok_and(|command| command.is("CLUSTER DEBUG FAILOVER REPLICAOF SENTINEL SHUTDOWN SLAVEOF"));
     }
-    step.ty != StepType::Then && ![OnlyReads, OnlyWaits, SendsHttpRequest, StartsRedis].iter().any(|harmless| harmless.is_of(step))
+    step.ty != StepType::Then
+        && ![KeepsAnswer, OnlyReads, OnlyWaits, SendsHttpRequest, StartsRedis].iter().any(|harmless| harmless.is_of(step))
 }
 
 fn ends_key(command: &Command) -> bool {

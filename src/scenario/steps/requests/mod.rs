@@ -7,6 +7,7 @@ mod boundary;
 mod buffer_limits;
 mod check;
 mod compare;
+mod cookies;
 mod correction;
 pub(crate) mod counterexample;
 mod disruption;
@@ -15,12 +16,14 @@ pub(crate) mod form;
 mod interpretation;
 mod job_commands;
 mod judge;
+mod keep;
 mod keys;
 mod lines;
 mod logged_errors;
 mod message;
 mod object;
 mod part;
+pub(super) mod placeholders;
 mod question;
 mod readings;
 mod redis;
@@ -59,6 +62,7 @@ use crate::{
     survival::traffic::{Client, HttpRequest, McpEndpoint},
 };
 use answer::{Answer, Kind, Origin};
+use cookies::Cookies;
 use cucumber::{gherkin, given, when};
 use job_commands::JobCommands;
 use send::{Action, Call, Leg, Request};
@@ -126,7 +130,8 @@ async fn a_request_is_sent(
     let headers = headers(world, step)?;
     let Behind { client, url, workloads, place } = connect(world, &service, &path).await?;
     let origin = Origin { title: format!("{method} {url}"), place: Some(place), kind: Kind::Other };
-    let call = Call::Http(client, HttpRequest { method, url, headers, body: body(step).into(), ..HttpRequest::default() });
+    let request = HttpRequest { method, url, headers, body: body(step).into(), ..HttpRequest::default() };
+    let call = Call::Http(client, request, Cookies::of(world));
     exchange(world, Action::Fixed(Box::new(Leg { origin, call }), workloads), repetition).await
 }
 
@@ -216,7 +221,7 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
         exchange.require_answers()?;
         for failed in exchange.answers.iter().filter(|answer| !answer.status.is_success()) {
             if !is_operation || !Box::pin(disruption::has_ended_redis(world, failed)).await? {
-                return Err(message::unexpected_error(failed, world.evidence().redactor()));
+                return Err(cookies::explain(world, message::unexpected_error(failed, world.evidence().redactor())));
             }
         }
         if let Some(error) = exchange.answers.iter().find_map(|answer| answer.hidden_error.clone()) {

@@ -3,7 +3,9 @@
 use super::{
     addressee::{Receivers, receivers},
     answer::{Answer, ErrorOrigin, Kind, Origin, Status},
-    body, keys,
+    body,
+    cookies::{self, Cookies},
+    keys,
     readings::read,
     redis::{RedisCall, RedisRequest},
     shell,
@@ -70,7 +72,7 @@ pub(super) struct Leg {
 
 #[derive(Clone)]
 pub(super) enum Call {
-    Http(Arc<Client>, HttpRequest),
+    Http(Arc<Client>, HttpRequest, Cookies),
     Tool {
         client: Arc<Client>,
         endpoint: McpEndpoint,
@@ -110,6 +112,7 @@ impl Request {
         let sending = watch::RedisPoller::until_recovery(world).during(Box::pin(self.repeated(&legs, target.as_ref(), patience)));
         let mut answers = if workloads.is_empty() { sending.await? } else { world.stage.while_these_start(&workloads, sending).await? };
         keys::mark_unknown(world, &mut answers);
+        cookies::qualify_pass(world);
         super::stand_in::record(world, &answers, None);
         // A key may expire between the scan and its command.
         if matches!(self.repetition, Repetition::EachKey(_)) {
@@ -216,7 +219,7 @@ impl Leg {
 
     fn hurry(&mut self) {
         match &mut self.call {
-            Call::Http(_, request) => request.limits.connect_ms = QUICK_CONNECT_MS,
+            Call::Http(_, request, _) => request.limits.connect_ms = QUICK_CONNECT_MS,
             Call::Redis(call) => call.receiver.limits.connect_ms = QUICK_CONNECT_MS,
             Call::Tool { .. } | Call::Shell(..) | Call::Local(_) | Call::Job(_) | Call::Missing(_) => {}
         }
@@ -237,10 +240,16 @@ impl Leg {
         let (began, origin, lossy) = (Instant::now(), &self.origin, |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned());
         let silence = |reason: &str| origin.answer(if was_not_sent(reason) { Status::NotSent } else { Status::NoAnswer }, reason);
         let answer = match &self.call {
-            Call::Http(client, request) => match client.http(request).await? {
-                Ok(answer) => body::answer(origin, answer),
-                Err(reason) => silence(&reason),
-            },
+            Call::Http(client, request, cookies) => {
+                let outgoing = cookies.add_to(request);
+                match client.http(&outgoing.request).await? {
+                    Ok(answer) => {
+                        cookies.store(outgoing, &answer);
+                        body::answer(origin, answer)
+                    }
+                    Err(reason) => silence(&reason),
+                }
+            }
             Call::Tool { client, endpoint, name, arguments } => match client.call_tool_at(endpoint, name, arguments.clone()).await? {
                 Called::Done(content) => origin.answer(Status::Result, &Typed::of_json(&content).text),
                 Called::Refused(reason) => origin.answer(Status::Error(ErrorOrigin::Request), &reason),

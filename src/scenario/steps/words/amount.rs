@@ -139,6 +139,10 @@ impl Value {
 
     /// The same as the end of a range, which must be a number.
     pub(super) fn bound(self) -> Result<Self, String> {
+        // A kept value is read again once it is known.
+        if self.text.starts_with("${") && self.text.ends_with('}') && self.text[2..].starts_with(char::is_lowercase) {
+            return Ok(self);
+        }
         if self.is_time() || size(&self.text, Units::Redis).is_some() || version(&self.text).is_some() {
             return Ok(Self { is_number: true, ..self });
         }

@@ -1,0 +1,80 @@
+//! The steps that keep a part of an answer under a name. `placeholders` puts it into later steps.
+
+use super::{
+    Exchange, Requests,
+    answer::Answer,
+    check::last,
+    cookies,
+    message::unexpected_error,
+    part::select,
+    placeholders::{KeptValues, require_name},
+    typed::Shape,
+};
+use crate::{
+    base::redact::Redactor,
+    plan::spec::declare,
+    scenario::steps::{
+        Failure, Step, World,
+        words::{Comparison, Part, Which, unescaped},
+    },
+};
+use cucumber::{given, then, when};
+
+declare!(the_answer_is_kept: KeepsAnswer);
+/// Later paths, headers, bodies, commands and checks of the scenario can use it: `${order}` for the name `order`.
+#[given(expr = "{part}the answer is kept as {string}")]
+#[when(expr = "{part}the answer is kept as {string}")]
+#[then(expr = "{part}the answer is kept as {string}")]
+async fn the_answer_is_kept(world: &mut World, part: Part, name: String) -> Step {
+    keep(world, &part, name, |text| Some(text))
+}
+
+declare!(an_excerpt_is_kept: KeepsAnswer);
+/// The same for the first text between two others, such as the token in a form.
+#[given(expr = "the text between {string} and {string} in {part}the answer is kept as {string}")]
+#[when(expr = "the text between {string} and {string} in {part}the answer is kept as {string}")]
+#[then(expr = "the text between {string} and {string} in {part}the answer is kept as {string}")]
+async fn an_excerpt_is_kept(world: &mut World, before: String, after: String, part: Part, name: String) -> Step {
+    keep(world, &part, name, |text| between(text, &unescaped(&before), &unescaped(&after)))
+}
+
+/// An empty `after` is the end of the text.
+fn between<'t>(text: &'t str, before: &str, after: &str) -> Option<&'t str> {
+    let (_, rest) = text.split_once(before)?;
+    if after.is_empty() { Some(rest) } else { rest.split_once(after).map(|(inner, _)| inner) }
+}
+
+fn keep(world: &mut World, part: &Part, name: String, excerpt: impl Fn(&str) -> Option<&str>) -> Step {
+    require_name(&name)?;
+    let exchange = last(world, Which::Each)?;
+    let [answer] = &exchange.answers[..] else {
+        return Err(Failure::broken(format!("there are {} answers; to keep a part, send the request once", exchange.answers.len())));
+    };
+
+    let redactor = world.evidence().redactor();
+    let texts = texts_of(answer, part, redactor).map_err(|failure| cookies::explain(world, failure))?;
+    let mut values: Vec<&str> = texts.iter().filter_map(|text| excerpt(text)).filter(|value| !value.is_empty()).collect();
+    values.dedup();
+    let value = match values[..] {
+        [value] => value.to_owned(),
+        [] => return Err(Failure::broken(format!("there is nothing to keep as {name}; {}", answer.describe(redactor)))),
+        _ => return Err(Failure::broken(format!("{} values could be kept as {name}; name one of them", values.len()))),
+    };
+
+    world.state.get_mut::<KeptValues>().insert(name, value);
+    world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step, ..exchange });
+    Ok(())
+}
+
+/// The values of the part; none if it is absent.
+fn texts_of(answer: &Answer, part: &Part, redactor: &Redactor) -> Step<Vec<String>> {
+    if !answer.status.is_success() && !answer.is_expected_error {
+        return Err(unexpected_error(answer, redactor));
+    }
+    if let Some(gap) = answer.gap.as_ref().filter(|_| !matches!(part, Part::Header(_))) {
+        return Err(Failure::broken(gap));
+    }
+
+    let values = select(answer, part, &Comparison::Present).unwrap_or_default().into_iter().map(|seen| seen.value);
+    Ok(values.filter(|value| !matches!(value.shape, Shape::Nothing)).map(|value| value.text).collect())
+}
