@@ -1,5 +1,6 @@
 Feature: Redis as the ephemeral message bus of agentsmith
   The guarantees of the document "Redis Deployment + Service". The bus may lose its streams, but must work again after a restart.
+  The tag `variant` marks a further way to try a guarantee. In a step, a variant is an overlay of the manifests.
 
   @BUS-1
   Rule: One replica of redis:7-alpine runs in agentsmith, with 256mb, allkeys-lru and no snapshots
@@ -46,7 +47,6 @@ Feature: Redis as the ephemeral message bus of agentsmith
   Rule: A restart of Redis loses streams, groups and pending entries
     Section "Goal": in-flight jobs are lost, which the document accepts.
 
-    @demo
     Scenario Outline: the Redis pod is <fault>
       Given Redis runs
       And clients have written streams
@@ -54,14 +54,19 @@ Feature: Redis as the ephemeral message bus of agentsmith
       Then Redis is ready within 60 seconds
       And all acknowledged writes are lost
 
+      @demo
       Examples:
         | fault   |
         | deleted |
-        | killed  |
+
+      Examples:
+        | fault  |
+        | killed |
 
   @BUS-5
   Rule: After a restart, clients reconnect and new jobs run
     Section "Goal": the bus may lose its streams, but must work again.
+    Our example: the dispatcher is our own, written from the document. Redis is exactly the document's.
 
     @demo
     Scenario: a job in flight is reported lost, and a later one completes
@@ -189,7 +194,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
       Then each stream is whole or gone
 
   @BUS-12
-  Rule: A job's stream expires within two hours, and is deleted when the job ends
+  Rule: A job's stream expires after two hours, and is deleted when the job ends
     Section "No PersistentVolume".
 
     @shared
@@ -198,6 +203,7 @@ Feature: Redis as the ephemeral message bus of agentsmith
       And the dispatcher is ready
       When a job is in flight
       Then its stream has a time to live of at most 7200 seconds, which later entries do not renew
+      And its stream was given at least 7200 seconds to live
 
     @shared
     Scenario: the stream is gone when the job is done

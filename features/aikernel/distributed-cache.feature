@@ -1,6 +1,9 @@
 Feature: Redis as the distributed cache of AIKernel
   The guarantees of the document "Redis Distributed Cache": three Redis pods, of which one may fail, and Sentinels that replace a failed master.
   The tag `if:runbook:ID` needs that block in the README. `if:reference` marks a test of the document itself, which needs the manifests in k8s/.
+  The tag `variant` marks a further way to try a guarantee. In a step, a variant is an overlay of the manifests.
+  Steps after "the rest is only recommended" go beyond the document, and give warnings.
+  A `Given` after a `When` is a precondition that another Rule promises. If it fails, this Rule is blocked and not violated.
 
   @HA-1
   Rule: Redis 7.2 or later runs with one master and two replicas
@@ -19,6 +22,7 @@ Feature: Redis as the distributed cache of AIKernel
   @HA-2 @deploys
   Rule: One apply deploys it, and each pod answers under its own name
     Sections "Deploy Redis Cluster", "Connection Configuration".
+    The prerequisite of Kubernetes 1.24 or later is not tested: a run knows only the version of its target. To try an old one, run on such a cluster.
 
     @shared
     Scenario Outline: <host> answers from another pod
@@ -44,6 +48,7 @@ Feature: Redis as the distributed cache of AIKernel
   @HA-4
   Rule: When the master fails, the Sentinels agree on one new master that accepts writes
     Sections "Architecture", "Manual Failover".
+    Our example: the quorum is 2 of 3, and a master counts as down after 5 seconds. The document gives no Sentinel settings.
 
     Scenario Outline: the master is <fault> and stays down
       Given Redis runs
@@ -78,11 +83,14 @@ Feature: Redis as the distributed cache of AIKernel
         | fault  |
         | killed |
 
+      Examples:
+        | fault   |
+        | deleted |
+
       @variant
       Examples:
         | fault         |
         | terminated    |
-        | deleted       |
         | force-deleted |
 
     @variant
@@ -109,7 +117,9 @@ Feature: Redis as the distributed cache of AIKernel
   @HA-5
   Rule: Without a quorum there is no failover
     Section "Common Issues": verify quorum settings.
+    Our example: the quorum is 2 of 3, and a master counts as down after 5 seconds. The document gives no Sentinel settings.
 
+    @demo
     Scenario: the master fails while the Sentinels cannot reach each other
       Given Redis runs
       When the Sentinels are cut off from each other
@@ -136,9 +146,9 @@ Feature: Redis as the distributed cache of AIKernel
 
   @HA-6
   Rule: A short pause of the master causes no failover
-    Section "Architecture": automatic failover.
+    Section "Architecture" promises only "automatic failover". A needless one interrupts clients and can lose writes.
+    Added by us: "the same Redis stays master", "have every acknowledged write".
 
-    @demo
     Scenario: the master is frozen briefly
       Given Redis runs
       When the master is frozen for half of down-after-milliseconds
@@ -156,9 +166,9 @@ Feature: Redis as the distributed cache of AIKernel
 
   @HA-7
   Rule: The old master rejoins as a replica and catches up
-    Section "Architecture".
+    Section "Architecture" promises three nodes, but does not say how they come back. Without this, a second failover may find no replica.
+    Added by us: "every Sentinel names the new master", "the old master rejoins".
 
-    @demo
     Scenario: the old master restarts after a failover
       The master is frozen first, because a killed one may be back before the Sentinels mark it as down.
 
@@ -172,7 +182,9 @@ Feature: Redis as the distributed cache of AIKernel
 
   @HA-8
   Rule: An isolated master stops accepting writes within a limited time
-    Section "Architecture". The writes that it accepts until then are lost, but no others.
+    Section "Architecture" promises a failover, but says nothing of a partition. The writes that the isolated master accepts are lost, but no others.
+    Added by us: "the isolated master refuses writes", "no write is lost except".
+    Our example: Redis has min-replicas-to-write, which the document does not mention.
 
     Scenario: clients still reach the isolated master
       Given Redis runs
@@ -258,10 +270,10 @@ Feature: Redis as the distributed cache of AIKernel
       Then no acknowledged writes are lost
 
   @HA-12
-  Rule: Each pod has its own 10Gi volume on fast-ssd, and keeps it after a restart
-    Sections "Architecture", "Prerequisites".
+  Rule: Each pod has its own 10Gi volume, and keeps it after a restart
+    Sections "Architecture", "Prerequisites". Any storage class passes, because the document allows another one in place of fast-ssd.
 
-    Scenario: a pod is deleted, on fast-ssd or the class that replaces it
+    Scenario: a pod is deleted
       Given Redis runs
       Then each Redis has a claim of its own for "10Gi"
       When Redis is deleted
@@ -311,7 +323,8 @@ Feature: Redis as the distributed cache of AIKernel
 
   @HA-14
   Rule: Every Redis requires the password, which is in a file with restricted permissions
-    Sections "Generate Secure Password", "Update Secret", "Authentication". With an fsGroup, Kubernetes turns the mode 0400 into 0440.
+    Sections "Generate Secure Password", "Update Secret", "Authentication".
+    The document says 0400, but with an fsGroup Kubernetes turns that into 0440. So any mode passes that keeps other users out.
 
     @shared
     Scenario: the password is required, and mounted from a Secret
@@ -321,6 +334,26 @@ Feature: Redis as the distributed cache of AIKernel
       And the rest is only recommended
       And the password is in a file that other users cannot read
       And the password is not a placeholder
+
+    @if:reference @variant
+    Scenario: the Quick Start puts the placeholder password back
+      Its second step may create the Secret by hand. Its third then applies the Secret of the manifests over that one.
+      The namespace is created first here: the document does that too late for the Secret.
+
+      Given the manifests
+      When the document's commands are run
+        """
+        kubectl create namespace aikernel --dry-run=client -o yaml | kubectl apply -f -
+        kubectl create secret generic redis-password \
+          --from-literal=password="$(openssl rand -base64 32)" \
+          --namespace=aikernel \
+          --dry-run=client -o yaml | kubectl apply -f -
+        """
+      And the manifests are applied
+      Then Redis is ready within 120 seconds
+      When "PING" is sent to each Redis with the password "CHANGE_ME_IN_PRODUCTION"
+      Then each answer is "PONG"
+      And this refutes the document: "after kubectl create secret, apply -k puts the placeholder password back; edit the file instead"
 
     @variant
     Scenario: the password is generated as the document says
@@ -338,6 +371,7 @@ Feature: Redis as the distributed cache of AIKernel
   @HA-15
   Rule: The network policy allows only catalog-api and Prometheus in, and only Redis and DNS out; failover still works
     Section "Network Policies". The policy must also admit the Redis pods, or replication fails. All other scenarios run with the policy too.
+    Our example: the policy also admits the Redis pods, and Prometheus only on port 9121.
 
     Scenario: catalog-api, Prometheus and other pods connect
       Given Redis runs
@@ -541,7 +575,7 @@ Feature: Redis as the distributed cache of AIKernel
       And no acknowledged writes are lost
 
   @HA-26
-  Rule: The tuning snippets work as described
+  Rule: As written, the tuning snippets stop Redis; without their comments it evicts keys and rewrites its file
     Section "Performance Tuning".
 
     @if:reference @variant

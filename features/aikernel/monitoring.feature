@@ -1,9 +1,11 @@
 Feature: Monitoring of AIKernel's cache with Prometheus and Grafana
   The guarantees of the document "Redis Distributed Cache" under "Monitoring".
+  Steps after "the rest is only recommended" go beyond the document, and give warnings.
 
   @HA-16 @metrics
-  Rule: Metrics of Redis and of the cache can be scraped
-    Section "Prometheus Metrics".
+  Rule: Prometheus can scrape the key metrics of each Redis on port 9121
+    Section "Prometheus Metrics". Its other three metrics come from the application: aikernel_cache_hit_rate,
+    aikernel_cache_hits_total and aikernel_cache_misses_total. HA-23 checks them, because that needs a running client.
 
     Scenario: Prometheus finds the exporters
       Given the manifests
@@ -15,6 +17,11 @@ Feature: Monitoring of AIKernel's cache with Prometheus and Grafana
     Scenario: each exporter reaches its Redis
       Given Redis runs
       Then each exporter says that its Redis is up
+      And each exporter serves these metrics on port 9121
+        | metric                  |
+        | redis_up                |
+        | redis_memory_used_bytes |
+        | redis_connected_clients |
 
   @HA-17
   Rule: Alerts fire at their thresholds and not before

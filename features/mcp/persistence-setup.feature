@@ -1,6 +1,8 @@
 Feature: Redis persistence for the MCP servers
   The guarantees of the document "Redis Persistence Setup for MCP Servers".
   These scenarios kill processes and do not cut the power, so the page cache survives.
+  Steps after "the rest is only recommended" go beyond the document, and give warnings.
+  The tag `variant` marks a further way to try a guarantee. In a step, a variant is an overlay of the manifests.
 
   @MCP-P1
   Rule: The claim redis-data-pvc requests 10Gi with ReadWriteOnce and the default storage class
@@ -8,21 +10,17 @@ Feature: Redis persistence for the MCP servers
 
     Scenario: the claim requests 10Gi
       Given the manifests
-      Then the object "mcp/PersistentVolumeClaim/redis-data-pvc" is present
-      And the field "/spec/resources/requests/storage" of the object "mcp/PersistentVolumeClaim/redis-data-pvc" is 10Gi
+      Then the claim "redis-data-pvc" in namespace "mcp" asks for "10Gi"
 
     Scenario: the only access mode is ReadWriteOnce
       Given the manifests
-      Then the object "mcp/PersistentVolumeClaim/redis-data-pvc" is present
-      And the field "/spec/accessModes" of the object "mcp/PersistentVolumeClaim/redis-data-pvc" is '["ReadWriteOnce"]'
+      Then the claim "redis-data-pvc" in namespace "mcp" has the only access mode "ReadWriteOnce"
 
     Scenario: the claim names no storage class
       Kubernetes still reads the older annotation too.
 
       Given the manifests
-      Then the object "mcp/PersistentVolumeClaim/redis-data-pvc" is present
-      And the field "/spec/storageClassName" of the object "mcp/PersistentVolumeClaim/redis-data-pvc" is absent
-      And the field "/metadata/annotations/volume.beta.kubernetes.io~1storage-class" of the object "mcp/PersistentVolumeClaim/redis-data-pvc" is absent
+      Then the claim "redis-data-pvc" in namespace "mcp" names no storage class
 
   @MCP-P2
   Rule: Redis mounts the claim, not an emptyDir, at its data directory
@@ -83,8 +81,8 @@ Feature: Redis persistence for the MCP servers
   @MCP-P5
   Rule: A restart of the Redis pod keeps every tenant
     Section "Persistence Guarantees", "After (PVC)".
+    Our example: Redis also has appendfsync always, the strategy Recreate and a lock on its data. Without them, a pod that is killed or replaced can lose its last writes.
 
-    @demo
     Scenario Outline: the Redis pod is <fault> while tenants register
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
@@ -93,10 +91,14 @@ Feature: Redis persistence for the MCP servers
       Then Redis is ready within 60 seconds
       And no acknowledged writes are lost
 
+      @demo
       Examples:
         | fault   |
         | deleted |
-        | killed  |
+
+      Examples:
+        | fault  |
+        | killed |
 
     @variant
     Scenario: a rollout never runs two Redis on the claim
@@ -291,7 +293,7 @@ Feature: Redis persistence for the MCP servers
       And Redis is ready within 60 seconds
 
   @MCP-P14
-  Rule: A backup made with redis-cli --rdb can be restored
+  Rule: A backup made with redis-cli --rdb is complete; with the append-only file on, only a procedure restores it
     Section "Best Practices": backup strategy. The document says how to save and not how to restore.
 
     @variant @side-check
@@ -323,6 +325,8 @@ Feature: Redis persistence for the MCP servers
 
     @unless:runbook:restore
     Scenario: the dump is copied back
+      Without a procedure of yours, this is the only restore to try. If Redis ignores the file, the guarantee is not tested.
+
       Given Redis runs
       And clients have written tenants to databases 0, 1 and 2
       When the data is backed up and deleted, and the dump is copied into the data directory

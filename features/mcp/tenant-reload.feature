@@ -16,7 +16,9 @@ Feature: MCP servers reload their tenants after a restart
   @MCP-R2
   Rule: At startup a server loads every tenant and recreates its connection pool
     Section "How It Works".
+    Our example: the MCP servers are our own, written from the document.
 
+    @demo
     Scenario: the server restarts, and the keys are hidden before the first call
       Otherwise a server that loaded nothing could still find each tenant in Redis.
 
@@ -40,6 +42,7 @@ Feature: MCP servers reload their tenants after a restart
   Rule: With an emptyDir, deleting the Redis pod loses the tenants, even with the append-only file
     Section "Redis Pod Restarts". A server still has them in memory: they are lost when it restarts too.
 
+    @demo
     Scenario: Redis and the server are deleted
       Given Redis runs from the variant "emptydir"
       And the tenant "fedfina" is registered at the "MCP" server
@@ -53,7 +56,9 @@ Feature: MCP servers reload their tenants after a restart
   @MCP-R5
   Rule: With a claim, deleting the Redis pod keeps the tenants
     Section "Recommendations".
+    Our example: the claim is named redis-data-pvc, as in the document on the setup, and not redis-pvc.
 
+    @demo
     Scenario: Redis and the server are deleted
       Given Redis runs
       And the tenant "fedfina" is registered at the "MCP" server

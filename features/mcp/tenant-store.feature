@@ -1,6 +1,7 @@
 Feature: Where MCP servers keep their tenants
   The guarantees of the document "Redis Persistence for Tenant Configurations".
   "MCP" stands for each of the document's servers that can run here. Each tenant has a real database or object store.
+  The tag `variant` marks a further way to try a guarantee. In a step, a variant is an overlay of the manifests.
 
   @MCP-S1
   Rule: Tenants are stored under mcp:<server>:tenant:<id>, each server in its own database
@@ -14,7 +15,8 @@ Feature: Where MCP servers keep their tenants
 
   @MCP-S2
   Rule: Values are JSON with all of a tenant's parameters
-    Section "Data Format".
+    Section "Data Format". The document warns that passwords and keys are stored in plain text, and recommends encrypting them.
+    So plain text is no guarantee: a server passes either way. Treat the data of Redis and its backups as secrets.
 
     @shared
     Scenario: the stored value is compared with the registration
@@ -59,8 +61,9 @@ Feature: Where MCP servers keep their tenants
       And the "MCP" server answers for the tenant "other" with the text "from Redis"
 
   @MCP-S5
-  Rule: A registration creates the connection pool first, and only then stores the tenant
-    Section "Tenant Registration". A pool may connect lazily, so a tenant with an unreachable database may be accepted.
+  Rule: A refused registration stores nothing, and the caller learns if Redis did not store the tenant
+    Section "Tenant Registration". The pool comes first and Redis last, so a failed pool leaves nothing in Redis.
+    The document does not say that a pool connects at once. So a tenant with an unreachable database may be accepted, and must then be stored.
     Added by us: "the caller learns that the tenant was not stored".
 
     Scenario: the tenant's database is unreachable
@@ -80,7 +83,7 @@ Feature: Where MCP servers keep their tenants
 
   @MCP-S6
   Rule: A tenant is looked up in memory, then in Redis, then in the environment; an unknown one is an error
-    Section "Tenant Lookup Priority".
+    Section "Tenant Lookup Priority". A server also loads its environment at startup, so a caller cannot see when it is read.
 
     @shared
     Scenario: a server is asked for tenants that it has not loaded
@@ -92,9 +95,14 @@ Feature: Where MCP servers keep their tenants
       And the "MCP" server answers for the tenant "loaded" with the text "cached"
       And the "MCP" server knows no tenant "nobody"
 
+    Scenario: a tenant is only in the environment
+      Given Redis runs
+      When the "MCP" server is rolled out with the tenant "own" in its environment, with the text "from the environment"
+      Then the "MCP" server answers for the tenant "own" with the text "from the environment"
+
   @MCP-S7
-  Rule: Without Redis the server keeps working, logs a warning, and stores tenants again when Redis is back
-    Section "Graceful Degradation". A tenant that was registered without Redis may be lost at the next restart.
+  Rule: Without Redis the server works and warns, and a restart loses new tenants; with Redis back it stores them again
+    Section "Graceful Degradation".
     Added by us: "stores new tenants again".
 
     Scenario: Redis stops and comes back
@@ -114,6 +122,18 @@ Feature: Where MCP servers keep their tenants
       Then the "MCP" server has logged a warning
       When Redis is scaled up again
       Then the "MCP" server stores new tenants again within 40 seconds
+
+    Scenario: a tenant that registered without Redis is lost at a restart
+      The second restart lets the server load all that Redis has.
+
+      Given Redis runs
+      And the tenant "before" is registered at the "MCP" server
+      When Redis is scaled to zero
+      And the tenant "meanwhile" is registered at the "MCP" server
+      And the "MCP" server is rolled out
+      And Redis is scaled up again
+      And the "MCP" server is rolled out
+      Then the "MCP" server knows no tenant "meanwhile"
 
     @variant
     Scenario: tenants from the environment work without Redis

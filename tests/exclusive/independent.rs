@@ -107,7 +107,7 @@ fn tenants_reload_without_any_config_and_the_report_asks_for_the_rest() {
     let tags = "@MCP-P9 or @MCP-P11 or @MCP-R1 or @MCP-R2 or @MCP-S2 or @MCP-S4 or @MCP-S6";
     let report = verify("mcp", &copy, &["--manifests", ".", "--tags", tags]);
     let outcomes = report::outcomes(&report);
-    assert_eq!((undecided(&report), outcomes.len()), (vec!["MCP-P11", "MCP-S4"], 7));
+    assert_eq!((undecided(&report), outcomes.len()), (vec!["MCP-P11", "MCP-S4", "MCP-S6"], 7));
     assert!(!report.to_string().contains("\"mcp-server\""), "our example server ran: {report:#}");
     let (_, lines) = outcomes["MCP-S4"][0].1.split_once("redis-conformance.yaml:\n").expect("lines for the config file");
     fs::write(copy.path().join("pasted.yaml"), lines).expect("written");

@@ -16,7 +16,7 @@ pub(crate) mod faults;
 mod functions;
 mod later_loss;
 pub(crate) mod manifests;
-mod monitoring;
+pub(crate) mod monitoring;
 pub(crate) mod own;
 pub(crate) mod phrase;
 pub(super) mod recommendations;

@@ -40,7 +40,7 @@ const NO_DASHBOARD: &str = "no ConfigMap holds a Grafana dashboard, and the repo
 
 impl Stage {
     /// The exporters in the pods of Redis, and then those in workloads of their own that are not for another Redis.
-    fn exporters(&self) -> Step<Vec<roles::Exporter>> {
+    pub(crate) fn exporters(&self) -> Step<Vec<roles::Exporter>> {
         let (set, roles, redis) = (self.set()?, self.roles()?, self.redis()?);
         let (own, mut exporters) = (peers(&roles, &redis.role), roles.exporters.clone());
         exporters.retain(|roles::Exporter { id, .. }| {
@@ -168,7 +168,7 @@ fn has_fired(alert: &Rule, seen: &str) -> bool {
 }
 
 /// What the exporter of each pod shows, one list a pod.
-async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
+pub(crate) async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
     let (set, exporters) = (world.stage.set()?, world.stage.exporters()?);
     for exporter in &exporters {
         if let Some(without) = world.stage.applied()?.left_out(&exporter.id.workload, &exporter.id.name) {

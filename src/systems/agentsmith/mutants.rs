@@ -222,6 +222,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         killer: Killer { step: "its stream has a time to live", message: "no time to live" },
     },
     Mutant {
+        name: "streams-live-two-minutes",
+        guarantee: "BUS-12",
+        what: "STREAM_TTL_SECONDS is 120",
+        change: Change::Objects(|all| set(object(all, "ConfigMap", "agentsmith-config"), "/data/STREAM_TTL_SECONDS", json!("120"))),
+        killer: Killer { step: "its stream was given at least", message: "and not after 7200 s" },
+    },
+    Mutant {
         name: "account-left-out",
         guarantee: "BUS-13",
         what: "the ServiceAccount is not among the resources",

@@ -235,6 +235,9 @@ async fn a_new_job_completes(world: &mut World) -> Step {
     Ok(())
 }
 
+/// The seconds between the first entry of a stream and a check of its time to live, at most.
+const MAY_HAVE_PASSED: i64 = 60;
+
 /// Checks the expiry time of the job's Redis stream, and again after three more entries.
 /// Fix: Let the dispatcher call `EXPIRE` once, at the first entry, with 1 to {1} seconds.
 #[then(expr = "its stream has a time to live of at most {int} seconds, which later entries do not renew")]
@@ -255,7 +258,7 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
     };
     if let Some(wrong) = wrong {
         // The number of seconds that it was given, of which some have passed.
-        let given = (first > 0).then(|| first / 1000..=first / 1000 + 60);
+        let given = (first > 0).then(|| first / 1000..=first / 1000 + MAY_HAVE_PASSED);
         return Err(Failure::violated(wrong).pointing_to(place_of(world, &workload, given.as_ref())));
     }
     // XADD never renews it, but the dispatcher may. So this waits for its entries.
@@ -277,6 +280,26 @@ async fn its_stream_has_a_time_to_live(world: &mut World, most: i64) -> Step {
     }
     world.stage.note(format!("the stream of {length} entries lives {} s more at most", first / 1000));
     Ok(())
+}
+
+/// Checks that the job's Redis stream does not expire early. Up to a minute of its time may have passed.
+/// Fix: Let the dispatcher call `EXPIRE` with {1} seconds.
+#[then(expr = "its stream was given at least {int} seconds to live")]
+async fn its_stream_lives_long_enough(world: &mut World, least: i64) -> Step {
+    let Dispatcher { workload, .. } = dispatcher(world).await?;
+    world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
+    let job = submitted(world)?;
+    let endpoint = world.endpoint(0).await?;
+
+    match world.command(&endpoint, &["TTL", &job.stream]).await?.as_i64() {
+        Some(-1) => Ok(()),
+        Some(left @ 0..) if left + MAY_HAVE_PASSED >= least => Ok(()),
+        Some(left @ 0..) => {
+            let failure = Failure::violated(format!("the stream {} expires in {left} s, and not after {least} s", job.stream));
+            Err(failure.pointing_to(place_of(world, &workload, Some(&(left..=left + MAY_HAVE_PASSED)))))
+        }
+        _ => Err(Failure::violated(format!("there is no stream {}", job.stream)).pointing_to(place_of(world, &workload, None))),
+    }
 }
 
 /// Redis must have no stream any more for the job that an earlier step completed.

@@ -204,6 +204,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         killer: Killer { step: "Redis runs with a base64 password", message: "sed takes characters of the password" },
     },
     Mutant {
+        name: "quick-start-without-placeholder",
+        guarantee: "HA-14",
+        what: "the Secret of the manifests has another password than the placeholder of the document",
+        change: Change::Objects(|all| set(object(all, "Secret", "redis-password"), "/stringData/password", json!("kq3Zr81mWx"))),
+        killer: Killer { step: "each answer is \"PONG\"", message: "WRONGPASS" },
+    },
+    Mutant {
         name: "sentinels-behind-the-policy",
         guarantee: "HA-15",
         what: "the policy does not let Sentinels reach each other",
@@ -395,6 +402,17 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "the ServiceMonitor asks for port http-metrics",
         change: Change::Objects(|all| set(object(all, "ServiceMonitor", "redis"), "/spec/endpoints/0/port", json!("http-metrics"))),
         killer: Killer { step: "a ServiceMonitor selects each exporter", message: "asks for port http-metrics" },
+    },
+    Mutant {
+        name: "metrics-on-another-port",
+        guarantee: "HA-16",
+        what: "the exporter listens on port 9122",
+        change: Change::Objects(|all| {
+            let exporter = "/spec/template/spec/containers/2";
+            set(object(all, "StatefulSet", "redis"), &format!("{exporter}/args"), json!(["--web.listen-address=:9122"]))
+                && set(object(all, "StatefulSet", "redis"), &format!("{exporter}/ports/0/containerPort"), json!(9122))
+        }),
+        killer: Killer { step: "serves these metrics on port 9121", message: "listens on port 9122" },
     },
     Mutant {
         name: "lag-turned-round",

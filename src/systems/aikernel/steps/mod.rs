@@ -2,4 +2,5 @@
 
 mod aliases;
 mod cache;
+mod metrics;
 mod rewrite;

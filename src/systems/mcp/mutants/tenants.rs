@@ -100,11 +100,25 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         killer: Killer { step: "answers for the tenant \"new\"", message: "there is no tenant" },
     },
     Mutant {
+        name: "environment-not-asked-for-a-tenant",
+        guarantee: "MCP-S6",
+        what: "the server looks for a tenant in memory and in Redis",
+        change: Change::Objects(|all| mistake(all, "minio", "ignores-environment")),
+        killer: Killer { step: "answers for the tenant \"own\"", message: "there is no tenant" },
+    },
+    Mutant {
         name: "connection-never-made-again",
         guarantee: "MCP-S7",
         what: "the server never reconnects to Redis",
         change: Change::Objects(|all| mistake(all, "minio", "gives-up")),
         killer: Killer { step: "stores new tenants again", message: "is not in Redis" },
+    },
+    Mutant {
+        name: "lost-tenant-gets-another-pool",
+        guarantee: "MCP-S7",
+        what: "the server hides the loss of a tenant, and answers with the data of another one",
+        change: Change::Objects(|all| mistake(all, "minio", "falls-back")),
+        killer: Killer { step: "knows no tenant \"meanwhile\"", message: "still works for" },
     },
     Mutant {
         name: "service-that-forgets",

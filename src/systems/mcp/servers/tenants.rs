@@ -50,8 +50,11 @@ impl<F: Backend> Tenants<F> {
     /// Nobody is loaded yet.
     pub(crate) fn new(settings: &Settings) -> anyhow::Result<Self> {
         // What stands there may be a secret, so that only the place of a mistake is reported.
-        let listed: Vec<F::Parameters> = serde_json::from_str(settings.tenants.expose_secret())
+        let mut listed: Vec<F::Parameters> = serde_json::from_str(settings.tenants.expose_secret())
             .map_err(|error| anyhow!("TENANTS is no list of tenants: see column {}", error.column()))?;
+        if settings.mistake == Some(Mistake::IgnoresEnvironment) {
+            listed.clear();
+        }
         Ok(Self {
             store: Store::new(settings)?,
             mistake: settings.mistake,
@@ -211,6 +214,12 @@ impl<F: Backend> Tenants<F> {
             && !self.loaded().contains_key(id)
         {
             self.open(id, parameters);
+        }
+        if self.mistake == Some(Mistake::FallsBack)
+            && in_memory().is_none()
+            && let Some(other) = self.loaded().values().next()
+        {
+            return Ok(other.pool.clone());
         }
         let reason = trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default();
         in_memory().with_context(|| format!("there is no tenant {id:?}{reason}"))
