@@ -22,6 +22,7 @@ use std::{
     env,
     fs::{self, File},
     io::{self, IsTerminal as _},
+    iter,
     path::{Path, PathBuf},
     sync::mpsc::channel,
     time::Duration,
@@ -101,6 +102,19 @@ fn program() -> String {
     env::current_exe().ok().filter(|own| Some(own) != installed.as_ref()).map_or_else(|| name.to_owned(), |own| own.display().to_string())
 }
 
+/// An indented command, which continues after a backslash where it is too wide.
+fn continued(words: &[String], width: Option<usize>) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in words {
+        match lines.last_mut() {
+            Some(line) if width.is_none_or(|width| line.len() + word.len() + 3 <= width) => *line = format!("{line} {word}"),
+            Some(_) => lines.push(format!("    {word}")),
+            None => lines.push(format!("  {word}")),
+        }
+    }
+    lines.join(" \\\n")
+}
+
 impl Demo {
     pub(super) fn what(&self) -> What {
         let mut systems: Vec<String> = tour().map(|(system, ..)| system.to_owned()).collect();
@@ -157,14 +171,13 @@ impl Demo {
         run.limited_by = run.verdict.guarantees().into_iter().flat_map(|guarantee| ["--guarantee".to_owned(), guarantee.id]).collect();
         let written = self.report(&run, Extras { origins: &origins, ..Extras::default() }, session.folder());
         let page = written.as_ref().map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();
-        let mut remarks: Vec<String> = session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))).collect();
+        let mut remarks = vec![format!("This was {}.", run.platform())];
+        remarks.extend(session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))));
         remarks.extend(of_selection);
-        remarks.push(format!("{}. {page}", first_large(&run.exit().reason)));
+        remarks.push(format!("{}.\n{page}", first_large(&run.exit().reason)));
+        session.emit(Event::Remark(remarks.join("\n")));
         if self.tour {
-            remarks = vec![remarks.join("\n"), self.next_commands()];
-        }
-        for remark in remarks {
-            session.emit(Event::Remark(remark));
+            session.emit(Event::Remark(self.next_commands(style.width)));
         }
         session.finish();
         let recorded = kept.recv().context("the recording is lost").map_err(Problem::from).and_then(|recording| self.keep(&recording));
@@ -172,16 +185,21 @@ impl Demo {
     }
 
     /// The last command needs nothing that the tour did not need.
-    fn next_commands(&self) -> String {
+    fn next_commands(&self, width: Option<usize>) -> String {
         let (program, (system, id, _)) = (program(), tour().last().unwrap_or_default());
         let place = self.what.place.chosen_by();
-        let command = |words: &[&str]| shell_words([program.as_str()].iter().chain(words).copied().chain(place.iter().map(String::as_str)));
-        let (verify, demo) = (command(&["verify", "."]), command(&["demo", system, "--guarantee", id]));
+        let command = |words: &[&str]| -> Vec<String> {
+            let words = [program.as_str()].into_iter().chain(words.iter().copied()).chain(place.iter().map(String::as_str));
+            words.map(|word| shell_words(iter::once(word))).collect()
+        };
+        let verify = command(&["verify", "."]);
+        let mut demo = command(&["demo", system, "--guarantee", id]);
         // `cargo run` sets it in a checkout, and the user's shell does not.
-        let variable = if is_without_registries() { format!("{WITHOUT}=1 ") } else { String::new() };
-        format!(
-            "Test your own manifests, in the root of their repository:\n  {verify}\nWatch the failover step by step:\n  {variable}{demo}"
-        )
+        if is_without_registries() {
+            demo.insert(0, format!("{WITHOUT}=1"));
+        }
+        let [verify, demo] = [verify, demo].map(|words| continued(&words, width));
+        format!("Test your own manifests, in the root of their repository:\n{verify}\nWatch the failover step by step:\n{demo}")
     }
 
     fn run_tour(session: &mut Session) -> Result<Vec<ScenarioResult>, Problem> {

@@ -1,6 +1,6 @@
 //! What a green verdict does not say by itself: retries, refuted claims of a document, and the use of our example servers. It renders nothing.
 
-use crate::verdicts::{Guarantee, Outcome, REFUTED, ScenarioResult, Verdict};
+use crate::verdicts::{DEPARTS, Guarantee, Outcome, REFUTED, ScenarioResult, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sentences with the guarantees that they are about.
@@ -27,10 +27,15 @@ pub(super) fn sections<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> impl Iterator
         ("Assumed", by_sentence(guarantees, |scenario| scenario.helps().collect())),
         ("Retried: the first attempt gave no verdict", by_sentence(guarantees, |scenario| Vec::from_iter(scenario.retried.as_deref()))),
         ("Where the document is wrong", refuted),
+        ("Where our example departs from its document", by_sentence(guarantees, departures)),
         ("Tested with our example servers, not with your images", servers),
     ]
     .into_iter()
     .filter(|(_, lines)| !lines.is_empty())
+}
+
+pub(super) fn departures(scenario: &ScenarioResult) -> Vec<&str> {
+    scenario.notes.iter().filter_map(|note| note.strip_prefix(DEPARTS)).collect()
 }
 
 /// The records that no other section has, for a verbose report.

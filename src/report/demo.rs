@@ -3,19 +3,20 @@
 use super::{
     Event, Screen, Style,
     causes::{reason_of as because, sign},
-    html::seen,
+    caveats::departures,
+    effects,
     pulls::Pulls,
     style::{Paint, first_large, harmless, seconds},
     survival::{details, so_far},
 };
-use crate::verdicts::{Outcome, ScenarioResult, Standing, history::EventKind};
+use crate::verdicts::{History, Outcome, ScenarioResult, Standing};
 use std::{
     collections::VecDeque,
     time::{Duration, Instant},
 };
 
 /// Words that a viewer may not know, explained where they first occur.
-const WORDS: [(&str, &str); 11] = [
+const WORDS: [(&str, &str); 18] = [
     ("redis", "Redis is the program that stores the data."),
     ("manifests", "Manifests are the files that describe how the system runs."),
     ("clients", "The clients are test programs that write to Redis."),
@@ -26,6 +27,13 @@ const WORDS: [(&str, &str); 11] = [
     ("acknowledged", "Redis acknowledges a write by telling the client that it has stored it."),
     ("container", "A container is a running program with its files. Kubernetes restarts it when it ends."),
     ("pod", "A pod holds one or more containers. Kubernetes replaces a deleted pod."),
+    ("quorum", "The quorum is the number of Sentinels that must agree that the master is down."),
+    ("frozen", "A frozen program still runs, but answers nothing."),
+    ("tenant", "A tenant is a customer whose settings a server keeps in Redis."),
+    ("claim", "A claim gives a pod a disk that outlives it."),
+    ("emptydir", "An emptyDir is a folder that is deleted with its pod."),
+    ("stream", "A stream is a list of messages in Redis."),
+    ("dispatcher", "The dispatcher is the application that runs jobs."),
     ("node", "A node is one machine of the cluster."),
 ];
 /// So many bars show what clients write.
@@ -40,6 +48,7 @@ pub struct Narrator {
     shown: Vec<&'static str>,
     /// Whether the step breaks something.
     breaks: bool,
+    next_breaks: bool,
     step: Option<(String, Instant)>,
     clients: Clients,
     pulls: Pulls,
@@ -61,16 +70,25 @@ impl Narrator {
     /// Nothing was shown yet.
     #[must_use]
     pub fn new(style: Style) -> Self {
-        Self { style, shown: Vec::new(), breaks: false, step: None, clients: Clients::default(), pulls: Pulls::default() }
+        Self {
+            style,
+            shown: Vec::new(),
+            breaks: false,
+            next_breaks: false,
+            step: None,
+            clients: Clients::default(),
+            pulls: Pulls::default(),
+        }
     }
 
-    /// The text with what its words mean, where they are new.
-    fn with_words(&mut self, before: &str, text: &str, line: String) -> Vec<String> {
-        let (mut lines, text) = (vec![line], text.to_lowercase());
+    /// What the words of a text mean, where they are new.
+    fn explain(&mut self, indent: &str, text: &str) -> Vec<String> {
+        let text = text.to_lowercase();
+        let mut lines = Vec::new();
         for (word, meaning) in WORDS {
             if text.contains(word) && !self.shown.contains(&word) {
                 self.shown.push(word);
-                lines.push(format!("{before}{}", self.style.paint(Paint::Quiet, meaning)));
+                lines.extend(self.style.paragraph(indent, Some(Paint::Quiet), meaning));
             }
         }
         lines
@@ -85,49 +103,89 @@ impl Narrator {
         }
         let (sign, paint) = sign(standing);
         let took = self.style.paint(Paint::Quiet, seconds(now.saturating_duration_since(since)));
-        let line = format!("  {} {text}  {took}", self.style.paint(paint, sign));
-        self.with_words("      ", &text, line)
+        let mut lines = self.style.paragraph(&format!("  {} ", self.style.paint(paint, sign)), None, &text);
+        // The time is left out where it does not fit.
+        if let Some(last) = lines.last_mut()
+            && self.style.width.is_none_or(|width| Style::columns(last) + 2 + Style::columns(&took) <= width)
+        {
+            *last = format!("{last}  {took}");
+        }
+        lines.extend(self.explain("      ", &text));
+        lines
     }
 
     fn begun(&mut self, text: &str, now: Instant) -> Vec<String> {
-        let (keyword, words) = text.split_once(' ').unwrap_or(("", text));
-        // `And` goes on with what the step before it did.
-        self.breaks = keyword == "When" || (self.breaks && !["Given", "Then"].contains(&keyword));
-        let words = harmless(words);
+        let words = harmless(text.split_once(' ').map_or(text, |(_keyword, words)| words));
+        self.breaks = std::mem::take(&mut self.next_breaks);
         self.step = Some((words.clone(), now));
         if !self.breaks {
             return Vec::new();
         }
-        let line = format!("  {} {}", self.style.paint(Paint::Bad, "▼ Broken on purpose:"), self.style.paint(Paint::Strong, &words));
-        self.with_words("      ", &words, line)
+        let start = format!("  {} ", self.style.paint(Paint::Bad, "▼ Broken on purpose:"));
+        [self.style.paragraph(&start, Some(Paint::Strong), &words), self.explain("      ", &words)].concat()
+    }
+
+    fn opened(&mut self, title: &str, promise: &str) -> Vec<String> {
+        let mut lines = vec![String::new()];
+        lines.extend(self.style.paragraph("", Some(Paint::Quiet), title));
+        lines.extend(self.style.paragraph(&self.style.paint(Paint::Quiet, "The guarantee: "), Some(Paint::Strong), promise));
+        lines.extend(self.explain("  ", promise));
+        lines.push(String::new());
+        lines
     }
 
     fn came_out(&self, result: &ScenarioResult) -> Vec<String> {
-        let mut lines = vec![String::new(), format!("  {}", conclusion(result, &self.style))];
+        let mut lines = vec![String::new()];
+        if let Some(history) = &result.history {
+            lines.extend(self.what_happened(history));
+        }
+
+        let (paint, text) = conclusion(result, &self.style);
+        lines.extend(self.style.paragraph("  ", paint, &text));
         let measured = result.survival.as_deref().into_iter().flat_map(details);
         for text in measured.chain(result.findings().iter().map(ToString::to_string)) {
-            lines.extend(harmless(&text).lines().map(|line| format!("    {line}")));
+            lines.extend(self.style.paragraph("    ", None, &harmless(&text)));
         }
-        if let Some(history) = &result.history {
-            let master = history.events.iter().rev().find(|event| event.kind == EventKind::Writable);
-            let all = [Some(seen(history)), master.map(|event| format!("at the end {}", event.what))];
-            lines.extend(all.into_iter().flatten().map(|seen| format!("  {}.", first_large(&harmless(&seen)))));
+        for text in departures(result) {
+            lines.extend(self.style.paragraph("  ", Some(Paint::Quiet), &format!("In our example, {}", harmless(text))));
+        }
+        lines
+    }
+
+    /// The events with their times, then their effects.
+    fn what_happened(&self, history: &History) -> Vec<String> {
+        let mut lines = vec!["  What happened:".to_owned()];
+        for event in &history.events {
+            let time = self.style.paint(Paint::Quiet, format!("  {:>8}  ", effects::since_fault(history, event.at)));
+            lines.extend(self.style.paragraph(&time, None, &harmless(&event.what)));
+        }
+        for effect in effects::all(history) {
+            lines.extend(self.style.paragraph("  ", Some(Paint::Strong), &format!("{}.", first_large(&harmless(&effect)))));
+        }
+        for contents in &history.contents {
+            for (when, names) in [("before", &contents.before), ("after", &contents.after)] {
+                let names: Vec<&str> = names.iter().map(String::as_str).collect();
+                let names = if names.is_empty() { "none".to_owned() } else { harmless(&names.join(" ")) };
+                let start = format!("    {}, {when}:", harmless(&contents.holder));
+                lines.extend(self.style.paragraph(&self.style.paint(Paint::Quiet, format!("{start:<36} ")), None, &names));
+            }
         }
         lines
     }
 }
 
-/// The outcome of a scenario in one sentence.
-pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> String {
+/// The outcome of a scenario in one sentence, and its colour unless it has its own.
+pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> (Option<Paint>, String) {
     let standing = result.outcome.standing();
-    let ((_, paint), reason) = (sign(standing), harmless(because(result)));
-    match (&result.survival, &result.outcome) {
-        (Some(survival), _) => format!("{}.", so_far(survival, standing, style)),
-        (None, Outcome::Passed) => style.paint(paint, "The guarantee holds."),
-        (None, _) if result.is_blocked() => style.paint(paint, format!("Blocked by another fault: {reason}")),
-        (None, Outcome::Failed { .. }) => style.paint(paint, format!("The guarantee is violated: {reason}")),
-        (None, _) => style.paint(paint, format!("Not tested: {reason}")),
-    }
+    let reason = harmless(because(result));
+    let text = match (&result.survival, &result.outcome) {
+        (Some(survival), _) => return (None, format!("{}.", so_far(survival, standing, style))),
+        (None, Outcome::Passed) => "The guarantee holds.".to_owned(),
+        (None, _) if result.is_blocked() => format!("Blocked by another fault: {reason}"),
+        (None, Outcome::Failed { .. }) => format!("The guarantee is violated: {reason}"),
+        (None, _) => format!("Not tested: {reason}"),
+    };
+    (Some(sign(standing).1), text)
 }
 
 impl Screen for Narrator {
@@ -135,11 +193,11 @@ impl Screen for Narrator {
         match event {
             Event::SceneOpened { number, document, guarantee, promise } => {
                 self.clients = Clients::default();
-                let title = format!("{number} · {} · {}", harmless(&document), harmless(&guarantee));
-                let promise = harmless(&promise);
-                let line = format!("{} {}", self.style.paint(Paint::Quiet, "The guarantee:"), self.style.paint(Paint::Strong, &promise));
-                let shown = self.with_words("  ", &promise, line);
-                [vec![String::new(), self.style.paint(Paint::Quiet, title)], shown, vec![String::new()]].concat()
+                self.opened(&format!("{number} · {} · {}", harmless(&document), harmless(&guarantee)), &harmless(&promise))
+            }
+            Event::FaultAnnounced { .. } => {
+                self.next_breaks = true;
+                Vec::new()
             }
             Event::StepStarted { text, .. } => {
                 let before = self.done(Standing::Holds, now);
@@ -161,7 +219,7 @@ impl Screen for Narrator {
                 let line = self.pulls.take(&image, progress, now).filter(|_| !self.style.live);
                 line.into_iter().map(|line| format!("  {line}")).collect()
             }
-            Event::Remark(remark) => vec![String::new(), harmless(&remark)],
+            Event::Remark(remark) => [vec![String::new()], self.style.paragraph("", None, &harmless(&remark))].concat(),
             Event::Interrupted { .. } => vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")],
             _ => Vec::new(),
         }
@@ -279,6 +337,7 @@ mod tests {
         let (mut narrator, now) = scene();
         let later = |seconds| now + Duration::from_secs(seconds);
         assert_eq!(step(&mut narrator, "Given it runs", now), Vec::<String>::new());
+        narrator.take(Event::FaultAnnounced { index: 0 }, later(2));
         assert_eq!(
             step(&mut narrator, "When the master is killed", later(2)),
             ["  ✓ it runs  2.00 s", "  ▼ Broken on purpose: the master is killed"]
@@ -304,6 +363,13 @@ mod tests {
         assert_eq!(narrator.frame(later(9)), ["      ████████▁  150 writes a second, 0 failed so far"]);
         narrator.take(Event::ClientsWrote { index: 0, acknowledged: 400, failed: 0, ended: true }, later(13));
         assert_eq!(narrator.frame(later(20)), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_healing_is_not_called_broken() {
+        let (mut narrator, now) = scene();
+        assert_eq!(step(&mut narrator, "When the fault is healed", now), Vec::<String>::new());
+        assert_eq!(step(&mut narrator, "Then it works", now), ["  ✓ the fault is healed  0.00 s"]);
     }
 
     #[test]

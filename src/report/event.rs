@@ -60,6 +60,11 @@ pub enum Event {
         /// Which.
         index: usize,
     },
+    /// The step that begins next injects a fault.
+    FaultAnnounced {
+        /// Which scenario.
+        index: usize,
+    },
     /// A step of it begins.
     StepStarted {
         /// Which scenario.

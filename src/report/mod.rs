@@ -8,6 +8,7 @@ mod change;
 mod coverage;
 mod demo;
 mod diagnostic;
+mod effects;
 mod event;
 pub(crate) mod evidence;
 mod exemptions;
@@ -103,6 +104,14 @@ impl Run {
         let is_default = self.limited_by.is_empty() && self.verdict.events().any(|(_, survival)| survival.acknowledged > 0);
         let is_left_out = |event: &Happening| event.is_on_request() && self.verdict.events().all(|(_, survival)| survival.event != *event);
         Happening::ALL.iter().copied().filter(|event| is_default && is_left_out(event)).collect()
+    }
+
+    /// What was real. In Docker, pods run as they do on this machine.
+    pub(crate) fn platform(&self) -> &'static str {
+        match self.target.as_str() {
+            "local" | "docker" => "real Redis in an imitation of Kubernetes or Compose",
+            _ => "real Redis on real Kubernetes",
+        }
     }
 
     /// The exit code that it makes.

@@ -205,7 +205,11 @@ impl Screen for Progress {
                 lines.push(self.style.paint(Paint::Odd, shown));
                 lines.extend(doing);
             }
-            Event::ClientsWrote { .. } | Event::SceneOpened { .. } | Event::Remark(_) | Event::RunFinished => {}
+            Event::ClientsWrote { .. }
+            | Event::FaultAnnounced { .. }
+            | Event::SceneOpened { .. }
+            | Event::Remark(_)
+            | Event::RunFinished => {}
         }
         lines
     }

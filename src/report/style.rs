@@ -112,6 +112,18 @@ impl Style {
         format!("{start}{}", self.wrap(&aligned, indent, indent))
     }
 
+    /// Like [`Self::hanging`], as lines. The text is painted line by line, so that each line can be drawn by itself.
+    pub(super) fn paragraph(&self, start: &str, paint: Option<Paint>, text: &str) -> Vec<String> {
+        let indent = " ".repeat(Self::columns(start));
+        let mut lines = Vec::new();
+        for line in self.hanging(&indent, text).lines() {
+            let words = line.strip_prefix(&indent).unwrap_or(line);
+            let words = paint.map_or_else(|| words.to_owned(), |paint| self.paint(paint, words));
+            lines.push(format!("{}{words}", if lines.is_empty() { start } else { &indent }));
+        }
+        lines
+    }
+
     /// How many columns a text takes on a terminal.
     pub(super) fn columns(text: &str) -> usize {
         measure_text_width(text)
@@ -236,6 +248,12 @@ mod tests {
     #[case::own_lines("one\n  two", "fix one\n      two")]
     fn a_long_text_hangs_below_its_start(#[case] text: &str, #[case] expected: &str) {
         assert_eq!(Style { width: Some(20), ..Style::PLAIN }.hanging("fix ", text), expected);
+    }
+
+    #[test]
+    fn each_line_of_a_paragraph_has_its_own_colour() {
+        let style = Style { color: true, live: false, width: Some(12) };
+        assert_eq!(style.paragraph("> ", Some(Paint::Good), "one two three"), ["> \x1b[32mone two\x1b[0m", "  \x1b[32mthree\x1b[0m"]);
     }
 
     #[test]

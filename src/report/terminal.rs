@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     plan::spec::Coverage,
-    verdicts::{Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing, sorted_ids},
+    verdicts::{DEPARTS, Exit, Guarantee, Outcome, REFUTED, ScenarioResult, Standing, sorted_ids},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -326,7 +326,7 @@ pub(super) fn notes<'s>(scenarios: impl Iterator<Item = &'s ScenarioResult>, com
     let mut all: Vec<String> = Vec::new();
     for note in scenarios.flat_map(|scenario| &scenario.notes) {
         let note = one_line(note);
-        if !all.contains(&note) && !common.contains(&note) && !note.starts_with(REFUTED) {
+        if !all.contains(&note) && !common.contains(&note) && !note.starts_with(REFUTED) && !note.starts_with(DEPARTS) {
             all.push(note);
         }
     }

@@ -3,7 +3,9 @@
 use super::{
     Event, Screen, Style,
     causes::sign,
+    caveats::departures,
     demo::conclusion,
+    effects::before_and_after,
     pulls::Pulls,
     style::{Paint, harmless, plural, seconds},
 };
@@ -26,12 +28,32 @@ impl Tour {
     }
 
     fn scene(&self, index: usize, result: &ScenarioResult) -> Vec<String> {
-        let mut lines = vec![String::new(), self.style.paint(Paint::Strong, format!("{}. {}", index + 1, self.titles[index]))];
-        let faults = result.steps.iter().filter_map(|step| step.text.strip_prefix("When "));
-        lines.extend(faults.map(|fault| format!("   {} {}", self.style.paint(Paint::Bad, "▼"), harmless(fault))));
-        let (sign, paint) = sign(result.outcome.standing());
-        let text = if result.outcome == Outcome::Passed { harmless(&observed(result)) } else { conclusion(result, &self.style) };
-        lines.push(format!("   {} {text}", self.style.paint(paint, sign)));
+        let style = &self.style;
+        let mut lines = vec![String::new()];
+        lines.extend(style.paragraph(&style.paint(Paint::Strong, format!("{}. ", index + 1)), Some(Paint::Strong), self.titles[index]));
+        for fault in result.steps.iter().filter_map(|step| step.text.strip_prefix("When ")) {
+            lines.extend(style.paragraph(&format!("   {} ", style.paint(Paint::Bad, "▼")), None, &harmless(fault)));
+        }
+
+        let (sign, sign_paint) = sign(result.outcome.standing());
+        let (paint, text) = if result.outcome == Outcome::Passed { (None, harmless(&observed(result))) } else { conclusion(result, style) };
+        lines.extend(style.paragraph(&format!("   {} ", style.paint(sign_paint, sign)), paint, &text));
+        for text in departures(result) {
+            lines.extend(style.paragraph("     ", Some(Paint::Quiet), &format!("In our example, {}", harmless(text))));
+        }
+        lines
+    }
+
+    /// An indented line is a command. It is not broken, so that it can be copied.
+    fn remark(&self, text: &str) -> Vec<String> {
+        let mut lines = vec![String::new()];
+        for line in text.lines() {
+            if line.starts_with(' ') {
+                lines.push(line.to_owned());
+            } else {
+                lines.extend(self.style.paragraph("", None, line));
+            }
+        }
         lines
     }
 }
@@ -43,10 +65,14 @@ fn observed(result: &ScenarioResult) -> String {
 }
 
 fn measurements(history: &History) -> Option<String> {
+    if !history.contents.is_empty() {
+        return Some(history.contents.iter().map(before_and_after).collect::<Vec<_>>().join("\n"));
+    }
     history.writes.as_ref().filter(|writes| writes.compared)?;
     let last = |kind| history.events.iter().rfind(|event| event.kind == kind);
     let new_master = last(EventKind::SwitchMaster).and(last(EventKind::Writable)).map(|event| event.what.clone());
     let loss = match &history.loss {
+        Some(loss) if loss.total => format!("total loss of {}, as expected", plural(loss.writes, "acknowledged write")),
         Some(loss) => format!("{} lost, as expected", plural(loss.writes, "acknowledged write")),
         None => "no acknowledged write lost".to_owned(),
     };
@@ -57,7 +83,9 @@ fn measurements(history: &History) -> Option<String> {
 impl Screen for Tour {
     fn take(&mut self, event: Event, now: Instant) -> Vec<String> {
         match event {
-            Event::RunStarted { .. } => vec!["Running example manifests with real Redis. ▼ marks what is broken on purpose.".to_owned()],
+            Event::RunStarted { .. } => {
+                self.style.paragraph("", None, "Running example manifests with real Redis. ▼ marks what is broken on purpose.")
+            }
             Event::ScenarioFinished { index, result } => {
                 self.finished.insert(index, result);
                 let mut lines = Vec::new();
@@ -70,7 +98,7 @@ impl Screen for Tour {
             Event::ImageComes { image, progress } => {
                 self.pulls.take(&image, progress, now).filter(|_| !self.style.live).into_iter().collect()
             }
-            Event::Remark(remark) => vec![String::new(), harmless(&remark)],
+            Event::Remark(remark) => self.remark(&harmless(&remark)),
             Event::Interrupted { .. } => vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")],
             _ => Vec::new(),
         }

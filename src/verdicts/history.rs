@@ -4,7 +4,7 @@
 use super::milliseconds;
 use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// From some time before the first fault until nothing changed any more. All times count from the beginning of the run, as those of the
 /// evidence's timeline do.
@@ -33,6 +33,22 @@ pub struct History {
     /// How long recovery may take.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<Limit>,
+    /// What applications had before the faults, and after them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub contents: Vec<Contents>,
+}
+
+/// The items of one application that steps have asked for after a fault.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contents {
+    /// `the postgres server`.
+    pub holder: String,
+    /// What one item is: `tenant`.
+    pub item: String,
+    /// The names of those that it had.
+    pub before: BTreeSet<String>,
+    /// Those that it still had when it was last asked.
+    pub after: BTreeSet<String>,
 }
 
 impl History {
@@ -182,6 +198,9 @@ pub struct Loss {
     pub span: Span,
     /// How many.
     pub writes: usize,
+    /// Nothing is left of what was acknowledged before the fault. The span is then only the age of the test's data, and no RPO.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub total: bool,
 }
 
 /// Two servers that took writes at once.

@@ -44,6 +44,8 @@ use std::{path::PathBuf, time::Duration};
 
 /// The prefix of a note that contradicts a claim of the document.
 pub(crate) const REFUTED: &str = "refuted as written: ";
+/// The prefix of a note on how the example of a built-in system departs from its document.
+pub(crate) const DEPARTS: &str = "our example departs from the document: ";
 
 /// What became of one scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,8 @@ use std::fmt;
 
 /// Begins a line in the text of a Rule that quotes the steps which ask for more than the document does.
 const ADDED: &str = "Added by us:";
+/// Begins a line that says how the example of a built-in system departs from the document.
+const EXAMPLE: &str = "Our example:";
 
 /// Where a guarantee comes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +42,17 @@ impl Guarantee {
     /// The same for the failure of this step.
     pub(crate) fn citation_of(&self, step: &str) -> Option<Citation> {
         Some(Citation { added_by_us: is_added(&self.reasoning, step), ..self.citation()? })
+    }
+
+    /// How the example departs from the document, where this guarantee depends on it.
+    pub(crate) fn departures(&self) -> impl Iterator<Item = &str> {
+        self.reasoning.lines().filter_map(|line| line.trim().strip_prefix(EXAMPLE)).map(str::trim)
+    }
+
+    /// For a run on other manifests than the example's.
+    pub(super) fn drop_departures(&mut self) {
+        let others: Vec<&str> = self.reasoning.lines().filter(|line| !line.trim().starts_with(EXAMPLE)).collect();
+        self.reasoning = others.join("\n");
     }
 }
 

@@ -9,6 +9,8 @@ use crate::{
 };
 use std::{collections::BTreeSet, fs, path::Path};
 
+const REFERENCE: &str = "reference";
+
 /// The conditions that are true of a tree.
 pub(super) struct Conditions(BTreeSet<String>);
 
@@ -17,7 +19,7 @@ impl Conditions {
         let mut met = BTreeSet::new();
         if matches!((tree.under(root).canonicalize(), reference.under(root).canonicalize()), (Ok(tree), Ok(reference)) if tree == reference)
         {
-            met.insert("reference".to_owned());
+            met.insert(REFERENCE.to_owned());
         }
         if let Some(path) =
             [tree.join("README.md"), home_under(tree, root).join("README.md")].into_iter().find(|path| path.under(root).is_file())
@@ -29,7 +31,7 @@ impl Conditions {
         Ok(Self(met))
     }
 
-    /// Removes the scenarios that do not apply.
+    /// Removes the scenarios and the remarks that do not apply.
     pub(super) fn select(&self, documents: &mut [Document]) {
         let allows = |tag: &String| match tag.split_once(':') {
             Some(("if", condition)) => self.0.contains(condition),
@@ -38,6 +40,9 @@ impl Conditions {
         };
         for guarantee in documents.iter_mut().flat_map(|document| &mut document.guarantees) {
             guarantee.scenarios.retain(|scenario| scenario.tags.iter().all(allows));
+            if !self.0.contains(REFERENCE) {
+                guarantee.drop_departures();
+            }
         }
     }
 }
@@ -75,5 +80,13 @@ mod tests {
         let steps = ["the runbook's \"failover\"", "the runbook's \"restore\"", "TLS is turned on", "a new Redis that loads"];
         assert_eq!(steps.map(|words| has_step(Some(tree.path()), words)), [true, false, false, true]);
         assert_eq!(steps.map(|words| has_step(None, words)), [true, true, true, true]);
+    }
+
+    #[test]
+    fn only_a_run_on_the_example_says_how_that_departs_from_its_document() {
+        let tree = tempfile::tempdir().expect("a folder");
+        let count = |tree| guarantees("mcp", tree).iter().flat_map(Guarantee::departures).count();
+        assert!(count(None) > 0);
+        assert_eq!(count(Some(tree.path())), 0);
     }
 }

@@ -90,7 +90,7 @@ pub(super) fn of_run(page: &Page<'_>, extras: Extras<'_>) -> Markup {
             (fact("Documents", &documents(extras)))
             @if redis.len() <= MOST_NAMES { (fact("Redis", &html! { (redis.join(", ")) })) }
             (fact("Revision", &revisions(extras.origins)))
-            (fact("Target", &html! { (run.target) }))
+            (fact("Target", &html! { (run.target) ": " (run.platform()) }))
             (fact("Started", &html! { (run.started.get(..16).unwrap_or_default().replace('T', " ")) " UTC" }))
             @if !run.limited_by.is_empty() { (fact("Scope", &html! { a href="#command" { "selected tests only" } })) }
         }

@@ -26,7 +26,6 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use card::Card;
 pub(crate) use header::Origin;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-pub(super) use picture::summary as seen;
 use row::{Group, Row};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};

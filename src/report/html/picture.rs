@@ -4,7 +4,10 @@
 //! Texts find their room on the narrowest one, and everything only moves apart on wider ones.
 
 use crate::{
-    report::style::{Style, plural, seconds},
+    report::{
+        effects::{short, summary},
+        style::{Style, plural},
+    },
     verdicts::history::{Event, EventKind, History, Server, Span, State, Writes},
 };
 use std::{ops::RangeInclusive, time::Duration};
@@ -19,6 +22,8 @@ const BOLD_LETTER: f64 = 8.0;
 pub(super) const BESIDE: f64 = 7.0;
 /// So many steps of the axis at most, for their texts to fit.
 const STEPS: u128 = 6;
+/// A longer name, such as the generated one of a pod, leaves no room to say what happens to it.
+const LONGEST_NAME: usize = 14;
 
 /// A picture, from top to bottom.
 #[derive(Debug, PartialEq)]
@@ -107,12 +112,19 @@ impl Picture {
         let scale = Scale(history.span);
         let (flags, flag_rows) = flags(&history.events, scale);
         let rpo = history.loss.as_ref().map(|loss| {
-            let text = format!("RPO {}, {} lost", short(loss.span.time()), loss.writes);
+            let text = if loss.total {
+                format!("total loss of {}", plural(loss.writes, "write"))
+            } else {
+                format!("RPO {}, {} lost", short(loss.span.time()), loss.writes)
+            };
             scale.measure("rpo", loss.span, false, text)
         });
         let rto = history.outage.as_ref().map(|outage| {
-            let text =
-                if outage.recovered { format!("RTO {}", short(outage.span.time())) } else { "writes had not come through again".into() };
+            let text = if outage.recovered {
+                format!("down {} (RTO)", short(outage.span.time()))
+            } else {
+                "writes had not come through again".into()
+            };
             scale.measure("rto", outage.span, !outage.recovered, text)
         });
         let limit =
@@ -130,15 +142,6 @@ impl Picture {
             two_masters: history.two_masters.as_ref().map(two),
             ticks: ticks(history, scale),
         }
-    }
-}
-
-/// A time as short as it reads well.
-pub(super) fn short(time: Duration) -> String {
-    match time.as_millis() {
-        under if under < 1000 => format!("{under} ms"),
-        whole if whole % 1000 == 0 && whole < 100_000 => format!("{} s", whole / 1000),
-        _ => seconds(time),
     }
 }
 
@@ -202,11 +205,25 @@ pub(super) fn sentinels_word(kind: EventKind) -> Option<&'static str> {
     }
 }
 
+/// The short text of an event. The timeline has all of it.
+fn flag_text(event: &Event) -> String {
+    match event.kind {
+        EventKind::SubjectivelyDown => "seen as down".into(),
+        EventKind::ObjectivelyDown => "quorum agrees".into(),
+        EventKind::SwitchMaster => "failover".into(),
+        EventKind::Healed => "healed".into(),
+        EventKind::Fault | EventKind::Writable | EventKind::Ready => match event.what.split_once(' ') {
+            Some((name, rest)) if name.len() > LONGEST_NAME => format!("{} {rest}", Style::cut(name, LONGEST_NAME / 2)),
+            _ => event.what.clone(),
+        },
+    }
+}
+
 /// Each event with its text in the first row in which it meets no other one: neither texts nor the lines that go down from them.
 fn flags(events: &[Event], scale: Scale) -> (Vec<Flag>, usize) {
     let mut flags: Vec<Flag> = Vec::new();
     for event in events {
-        let label = Label::at(scale.at(event.at), sentinels_word(event.kind).unwrap_or(&event.what));
+        let label = Label::at(scale.at(event.at), &flag_text(event));
         let (takes, line) = (label.takes(), label.at * NARROWEST);
         let is_free = |row: usize| {
             flags.iter().all(|other| {
@@ -279,35 +296,6 @@ fn ticks(history: &History, scale: Scale) -> Vec<Tick> {
     ticks
 }
 
-/// The picture in words.
-pub(in crate::report) fn summary(history: &History) -> String {
-    let mut parts: Vec<String> = Vec::new();
-    if let Some(fault) = history.events.iter().find(|event| event.kind == EventKind::Fault) {
-        parts.push(fault.what.clone());
-    }
-    let limit =
-        history.limit.as_ref().map(|limit| format!(", of at most {} by {}", short(limit.span.time()), limit.by)).unwrap_or_default();
-    let wrote = history.writes.iter().flat_map(|writes| &writes.went_on).any(|span| span.until > history.fault());
-    parts.push(match &history.outage {
-        Some(outage) if outage.recovered => format!("clients are without Redis for {}{limit}", short(outage.span.time())),
-        Some(_) => "writes had not come through again when clients stopped".into(),
-        None if wrote => "clients are never without Redis".into(),
-        None => "no client writes meanwhile".into(),
-    });
-    if let Some(writes) = &history.writes {
-        let lost = history.loss.as_ref().map_or(0, |loss| loss.writes);
-        parts.push(match (writes.compared, lost) {
-            (false, _) => "the data was not read back".into(),
-            (true, 0) => "no acknowledged write is lost".into(),
-            (true, lost) => format!("{} lost", plural(lost, "acknowledged write")),
-        });
-    }
-    if let Some(two) = &history.two_masters {
-        parts.push(format!("{} and {} both take writes for {}", two.servers[0], two.servers[1], short(two.span.time())));
-    }
-    parts.join("; ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -349,7 +337,7 @@ mod tests {
     #[test]
     fn what_was_kept_shows_how_long_redis_was_missed_beside_the_limit() {
         let picture = Picture::of(&kept());
-        assert_eq!(names(&picture), ["RTO 1.50 s", "limit 60 s"]);
+        assert_eq!(names(&picture), ["down 1.50 s (RTO)", "limit 60 s"]);
         let limit = &picture.measures[1];
         assert!(limit.open && (limit.part.until - 1.0).abs() < f64::EPSILON, "it ends beyond the picture: {limit:?}");
         assert_eq!(
@@ -358,7 +346,7 @@ mod tests {
         );
         assert_eq!(
             picture.summary,
-            "redis-0 is killed; clients are without Redis for 1.50 s, of at most 60 s by the document; no acknowledged write is lost"
+            "redis-0 is killed; clients are without Redis for 1.50 s (limit: 60 s, from the document); no acknowledged write is lost"
         );
         assert_eq!(
             picture.ticks.iter().map(|tick| tick.text.as_str()).collect::<Vec<_>>(),
@@ -369,12 +357,18 @@ mod tests {
     #[test]
     fn what_was_lost_has_a_lane_and_a_bracket() {
         let mut history = kept();
-        history.loss = Some(Loss { span: span(1800, 2000), writes: 90 });
+        history.loss = Some(Loss { span: span(1800, 2000), writes: 90, total: false });
         history.writes.as_mut().expect("writes").lost = vec![0, 90, 0, 0, 0, 0, 0, 0, 0, 0];
         let picture = Picture::of(&history);
         assert_eq!(names(&picture)[0], "RPO 200 ms, 90 lost");
         assert!(picture.fates.iter().any(|fate| fate.text == "90 of them lost"), "{:?}", picture.fates);
         assert!(picture.summary.ends_with("90 acknowledged writes lost"), "{}", picture.summary);
+    }
+
+    #[test]
+    fn a_total_loss_has_no_recovery_point() {
+        let history = History { loss: Some(Loss { span: span(1300, 2000), writes: 300, total: true }), ..kept() };
+        assert_eq!(names(&Picture::of(&history))[0], "total loss of 300 writes");
     }
 
     #[test]

@@ -13,9 +13,6 @@ use crate::{
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
-/// A page with no more guarantees than this, such as that of a demo, has room to show their charts at once.
-const FEW: usize = 5;
-
 /// The guarantees of a feature, or the events of a Redis.
 pub(super) struct Group<'a> {
     title: String,
@@ -152,7 +149,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
             @for group in &page.groups {
                 div.group.card.events[group.rows.iter().any(|row| row.guarantee.is_none())] {
                     h3 { (prose(&group.title)) @if has_several_systems { " " small { (group.system) } } }
-                    @for row in &group.rows { (details(page, row, guarantees <= FEW)) }
+                    @for row in &group.rows { (details(page, row, guarantees <= scenario::FEW)) }
                     @if !group.remarks.is_empty() { ul { @for remark in &group.remarks { li { (prose(remark)) } } } }
                 }
             }

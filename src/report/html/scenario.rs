@@ -1,16 +1,22 @@
 //! The scenarios below a row: what each expected and saw, the chart of its fault, and its steps.
 
 use super::{
-    picture::{Picture, sentinels_word, short},
+    picture::{Picture, sentinels_word},
     svg,
     text::{facts, place, prose, sentence},
 };
 use crate::{
-    report::{Run, causes::step_and_message, command_line, mark::Mark, nearby, style::seconds, violation},
-    verdicts::{History, Outcome, ScenarioResult, history::State},
+    report::{Run, causes::step_and_message, command_line, effects, mark::Mark, nearby, style::seconds, violation},
+    verdicts::{
+        History, Outcome, ScenarioResult,
+        history::{Contents, State},
+    },
 };
 use maud::{Markup, html};
 use std::{collections::BTreeSet, time::Duration};
+
+/// A page with no more guarantees or scenarios than this, such as that of a demo, has room to unfold them.
+pub(super) const FEW: usize = 5;
 
 pub(super) fn all(run: &Run, scenarios: &[&ScenarioResult]) -> Markup {
     html! {
@@ -66,6 +72,8 @@ fn one(run: &Run, scenario: &ScenarioResult, tries: &[&ScenarioResult]) -> Marku
     seen.retain(|(name, _)| {
         *name == "feature" || has_own_failure && matches!(*name, "document" | "expected" | "seen" | "step" | "because")
     });
+    let has_room = run.verdict.scenarios.len() <= FEW;
+    let only_steps_show_the_result = scenario.history.as_deref().is_some_and(|history| effects::all(history).is_empty());
     html! {
         div.scenario {
             h4 {
@@ -74,8 +82,8 @@ fn one(run: &Run, scenario: &ScenarioResult, tries: &[&ScenarioResult]) -> Marku
                 small { (mark.word()) " · " (seconds(scenario.took)) }
             }
             (facts(&seen))
-            @if let Some(history) = &scenario.history { (figure(history)) }
-            details.fold {
+            @if let Some(history) = &scenario.history { (figure(history, has_room)) }
+            details.fold open[has_room && only_steps_show_the_result] {
                 summary { "Steps and evidence" }
                 ol.steps { @for (index, step) in scenario.steps.iter().enumerate() {
                     @let has_failed = index + 1 == scenario.steps.len() && step.text == failed_step;
@@ -103,23 +111,22 @@ fn whereabouts(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, Strin
 }
 
 /// The picture of a fault with what it says in words: the text has all of its facts.
-fn figure(history: &History) -> Markup {
+fn figure(history: &History, has_room: bool) -> Markup {
     let picture = Picture::of(history);
     let mut states: Vec<State> = history.servers.iter().flat_map(|server| &server.stood).map(|stood| stood.state).collect();
     states.sort_unstable();
     states.dedup();
-    let fault = history.fault();
-    let since = |at: Duration| match at.checked_sub(fault) {
-        Some(Duration::ZERO) => "0".into(),
-        Some(after) => short(after),
-        None => format!("\u{2212}{}", short(fault.saturating_sub(at))),
-    };
+    let since = |at: Duration| effects::since_fault(history, at);
+    let has_chart = history.writes.is_some() || !history.servers.is_empty();
     html! {
         figure {
             figcaption { (sentence(&picture.summary)) }
-            (svg::draw(&picture))
-            ul.legend { @for state in states { li { (svg::swatch(state)) (meaning(state)) } } }
-            details.fold {
+            (before_and_after(&history.contents))
+            @if has_chart {
+                (svg::draw(&picture))
+                ul.legend { @for state in states { li { (svg::swatch(state)) (meaning(state)) } } }
+            }
+            details.fold open[has_room] {
                 summary { "Timeline" }
                 ul.timeline {
                     @for event in &history.events {
@@ -130,6 +137,27 @@ fn figure(history: &History) -> Markup {
                             span { (since(limit.span.until)) }
                             div { "recovery is due, by " (prose(&limit.by)) @if let Some(line) = &limit.place { " (" (place(line)) ")" } }
                         }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The items of each application by name.
+fn before_and_after(all: &[Contents]) -> Markup {
+    html! {
+        @if let Some(first) = all.first() {
+            table.contents {
+                tr { td {} th { (first.item) "s before" } th { "after" } }
+                @for contents in all {
+                    tr {
+                        th { (contents.holder) }
+                        td { @for name in &contents.before { span { (name) } " " } }
+                        td { @for name in &contents.before {
+                            @if contents.after.contains(name) { span.holds { "✓ " (name) } } @else { span.violated { (name) " is lost" } }
+                            " "
+                        } }
                     }
                 }
             }

@@ -14,6 +14,7 @@ use crate::{
         assumption::{Assumption, Kind},
         wait::{pause, watched},
     },
+    plan::spec::Guarantee,
     report::{
         Event,
         evidence::{self, Evidence, EvidenceError},
@@ -22,7 +23,7 @@ use crate::{
         case::{Case, Places},
         steps::{Circumstance, Failure, World, recommendations, stage::assumed, survival::judge},
     },
-    verdicts::{Outcome, ScenarioResult},
+    verdicts::{DEPARTS, Outcome, ScenarioResult},
 };
 use futures::FutureExt as _;
 use std::{
@@ -234,6 +235,7 @@ fn complete_result(case: &Case, world: &mut World, end: End, result: &mut Scenar
     blocking::mark(slice::from_ref(case), slice::from_mut(result));
     result.evidence = Some(world.evidence().folder().to_path_buf());
     result.notes = world.notes();
+    result.notes.extend(departures(case));
     result.findings.extend(recommendations::warnings(world));
     result.fixtures = world.fixtures();
     result.history = world.history().map(Box::new);
@@ -243,4 +245,10 @@ fn complete_result(case: &Case, world: &mut World, end: End, result: &mut Scenar
     }
     result.assumed = all_records(world, result);
     answer::complete(case, result, advice);
+}
+
+fn departures(case: &Case) -> Vec<String> {
+    let guarantees = case.subject.system.documents.iter().flat_map(|document| &document.guarantees);
+    let own = guarantees.filter(|guarantee| guarantee.id == case.guarantee);
+    own.flat_map(Guarantee::departures).map(|text| format!("{DEPARTS}{text}")).collect()
 }

@@ -83,6 +83,9 @@ impl Runner {
             }
         }
         if !scenario.continues(step_index) {
+            if line_injects_fault(scenario, step_index) {
+                self.emit(Event::FaultAnnounced { index: case_index });
+            }
             let text = scenario.written(step_index);
             self.emit(Event::StepStarted { index: case_index, text: self.store.redactor().text(&text) });
             world.evidence().timeline("step", json!({ "text": text }));
@@ -101,6 +104,12 @@ impl Runner {
             never = self.follow(case_index, clients) => match never {},
         }
     }
+}
+
+/// Whether the line that begins with this step injects a fault. The line of a definition has several steps.
+fn line_injects_fault(scenario: &Scenario, first: usize) -> bool {
+    let mut of_line = (first..scenario.steps.len()).take_while(|index| *index == first || scenario.continues(*index));
+    of_line.any(|index| Property::InjectsFault.is_of(&scenario.steps[index]))
 }
 
 fn end_of_draft(scenario: &Scenario) -> End {

@@ -200,7 +200,7 @@ impl World {
         }
         let ledger = run.ledger(run.has_own_clients());
         self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
-        self.note_outage(run, &comparison);
+        self.note_outage(run, &ledger, &comparison);
         self.engine.compared = Some(comparison.clone());
         Ok((ledger, comparison))
     }

@@ -31,7 +31,7 @@ use crate::{
 use cucumber::{given, when};
 pub(super) use failover::RECONNECT;
 pub(super) use long_bound::{Persistence, REAL_TIME, save_snapshot};
-pub(crate) use record::{Timeline, a_fault_begins, a_fault_is_healed, record_healing_of_redis};
+pub(crate) use record::{Timeline, a_fault_begins, a_fault_is_healed, record_healing_of_redis, record_item};
 pub(super) use recovery::{Downtime, await_delayed_refusal, is_ready_within};
 use std::time::{Duration, Instant};
 

@@ -8,7 +8,7 @@ use crate::{
         observation::Fault,
         run::{Run, tracker::Health},
     },
-    verdicts::history::{Event, EventKind, Limit},
+    verdicts::history::{Contents, Event, EventKind, Limit},
 };
 use serde_json::json;
 use std::{
@@ -84,6 +84,8 @@ pub(crate) struct Timeline {
     pub(in crate::scenario::steps) events: Vec<Event>,
     /// How long recovery from the last fault may take.
     pub(in crate::scenario::steps) limit: Option<Limit>,
+    /// What applications had before the faults and after them, for reports.
+    pub(in crate::scenario::steps) contents: Vec<Contents>,
     /// The pod that a step has accepted as the new master since the last fault.
     pub(super) promoted: Option<String>,
     /// How many faults of the run are among the events.
@@ -261,6 +263,26 @@ pub(crate) fn a_fault_begins(world: &mut World, what: &str) {
 pub(crate) fn a_fault_is_healed(world: &mut World, what: &str) {
     current(world).is_healing = true;
     add_event(world, EventKind::Healed, what, Duration::ZERO);
+}
+
+/// Records whether an application still has an item that it was given, such as the `tenant` with this name.
+pub(crate) fn record_item(world: &mut World, holder: &str, item: &str, name: &str, is_kept: bool) {
+    if world.fault.events.is_empty() {
+        return;
+    }
+    let all = &mut world.fault.contents;
+    let index = all.iter().position(|contents| contents.holder == holder).unwrap_or(all.len());
+    if index == all.len() {
+        all.push(Contents { holder: holder.to_owned(), item: item.to_owned(), ..Contents::default() });
+    }
+
+    let contents = &mut all[index];
+    contents.before.insert(name.to_owned());
+    if is_kept {
+        contents.after.insert(name.to_owned());
+    } else {
+        contents.after.remove(name);
+    }
 }
 
 fn add_event(world: &mut World, kind: EventKind, what: &str, ago: Duration) {

@@ -41,7 +41,8 @@ impl World {
     pub fn history(&self) -> Option<History> {
         let (events, limit, engine) = (&self.fault.events, self.fault.limit.as_ref(), &self.engine);
         let (ledger, compared, observed) = (&engine.ledger, engine.compared.as_ref(), engine.observed.as_ref());
-        Seen { clock: self.stage.evidence().clock(), events, limit, ledger, outages: &engine.outages, compared, observed }.history()
+        let seen = Seen { clock: self.stage.evidence().clock(), events, limit, ledger, outages: &engine.outages, compared, observed };
+        Some(History { contents: self.fault.contents.clone(), ..seen.history()? })
     }
 
     /// The longest outage of the faults that began at these times.
@@ -50,12 +51,19 @@ impl World {
     }
 
     /// Notes the longest outage, and the longest time of which writes are lost.
-    pub(in crate::scenario::steps) fn note_outage(&mut self, run: &Run, comparison: &Comparison) {
+    pub(in crate::scenario::steps) fn note_outage(&mut self, run: &Run, ledger: &Ledger, comparison: &Comparison) {
+        let first_fault = self.faults_unix_ns().first().copied();
+        let is_total = first_fault.is_some_and(|fault| is_total_loss(ledger, comparison, fault));
+        if is_total {
+            self.stage.note("total loss: all data from before the fault is gone".to_owned());
+        }
+
         let outages = outages_of_run(self, run);
         let Some(outage) = longest(&outages) else { return };
         let lost = longest_loss(&outages, comparison, &self.stage.evidence().clock()).unwrap_or_default();
         let bound = if outage.recovered { "" } else { "over " };
-        self.stage.note(format!("RTO {bound}{} ms; RPO {} ms", outage.span.time().as_millis(), lost.time().as_millis()));
+        let rpo = if is_total { String::new() } else { format!("; RPO {} ms", lost.time().as_millis()) };
+        self.stage.note(format!("RTO {bound}{} ms{rpo}", outage.span.time().as_millis()));
     }
 
     /// When each fault began, by the clock of agents.
@@ -114,6 +122,13 @@ fn longest_loss(outages: &[Outage], comparison: &Comparison, clock: &Clock) -> O
     lost.filter_map(|from| Some(Span { from, until: next(from)?.max(from) })).max_by_key(Span::time)
 }
 
+/// Whether every write that was acknowledged before the fault is lost.
+fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -> bool {
+    let acknowledged = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault_unix_ns).count();
+    let lost = comparison.missed_unix_ns.iter().filter(|at| **at < fault_unix_ns).count();
+    comparison.is_lost() || (lost > 0 && lost == acknowledged)
+}
+
 impl Seen<'_> {
     fn history(&self) -> Option<History> {
         let broken = self.events.iter().find(|event| event.kind == EventKind::Fault)?.at;
@@ -144,7 +159,7 @@ impl Seen<'_> {
         events.retain(|event| event.at >= span.from);
         let servers = servers.into_iter().filter_map(|server| clipped(server, span)).take(MAX_LISTED).collect();
         let writes = (!self.ledger.writes.is_empty()).then(|| self.writes(span, bin));
-        Some(History { span, events, writes, servers, outage, loss, two_masters, limit: self.limit.cloned() })
+        Some(History { span, events, writes, servers, outage, loss, two_masters, limit: self.limit.cloned(), contents: Vec::new() })
     }
 
     /// A time of an agent's clock as time since the run began.
@@ -169,7 +184,8 @@ impl Seen<'_> {
         let all = self.compared?.loss.as_ref()?;
         let from = self.at(all.first_unix_ns);
         let span = longest_loss(self.outages, self.compared?, &self.clock).unwrap_or(Span { from, until: broken.max(from) });
-        Some(Loss { span, writes: all.writes })
+        let fault_unix_ns = u64::try_from((began(&self.clock) + broken).as_nanos()).unwrap_or(u64::MAX);
+        Some(Loss { span, writes: all.writes, total: is_total_loss(self.ledger, self.compared?, fault_unix_ns) })
     }
 
     fn writes(&self, span: Span, bin: Duration) -> Writes {
@@ -252,7 +268,7 @@ impl Seen<'_> {
         let mut spans: Vec<(u64, u64)> = met.into_values().collect();
         spans.sort_unstable();
         let server = |(number, (first, last)): (usize, (u64, u64))| Server {
-            name: format!("Redis, process {}", number + 1),
+            name: name_of_process(number),
             stood: vec![Stood { span: self.span(first, last), state: State::Writable }],
         };
         spans.into_iter().enumerate().map(server).collect()
@@ -275,12 +291,29 @@ impl Seen<'_> {
                 let sentinel = &published.sentinel;
                 let what = match kind {
                     EventKind::SwitchMaster => format!("the {sentinel} names {master} as master"),
-                    EventKind::ObjectivelyDown => format!("the {sentinel} knows that enough others do so, too"),
+                    EventKind::ObjectivelyDown => agreement(&published.message, master),
                     _ => format!("the {sentinel} counts {master} as down"),
                 };
                 known.insert((kind, master.to_owned())).then(|| Event { at: self.at(published.at_unix_ns), kind, what })
             })
             .collect()
+    }
+}
+
+/// Clients know a Redis only by its run id, so the name says in which order they met it.
+fn name_of_process(index: usize) -> String {
+    match index {
+        0 => "the original Redis".to_owned(),
+        1 => "the new Redis".to_owned(),
+        _ => format!("Redis number {}", index + 1),
+    }
+}
+
+/// A message of `+odown` ends in the votes and the quorum: `#quorum 3/2`.
+fn agreement(message: &str, master: &str) -> String {
+    match message.split_once("#quorum ").and_then(|(_, numbers)| numbers.split_once('/')) {
+        Some((votes, quorum)) => format!("the Sentinels agree that {master} is down: votes {votes}, quorum {quorum}"),
+        None => format!("the Sentinels agree that {master} is down"),
     }
 }
 
@@ -384,12 +417,12 @@ mod tests {
         let history = seen.history().expect("something was broken");
         let outage = history.outage.expect("an outage");
         assert!(outage.recovered && outage.span == Span { from: ms(2000), until: ms(2500) }, "{outage:?}");
-        assert_eq!(history.loss, Some(Loss { span: Span { from: ms(1900), until: ms(2000) }, writes: 10 }));
+        assert_eq!(history.loss, Some(Loss { span: Span { from: ms(1900), until: ms(2000) }, writes: 10, total: false }));
         let writes = history.writes.expect("clients wrote");
         let sum = |bins: &[u32]| bins.iter().sum::<u32>();
         assert_eq!((sum(&writes.refused), sum(&writes.lost), sum(&writes.unknown), writes.compared), (50, 10, 0, true));
         assert!(writes.acknowledged_before > 0, "what was written long before is counted and not drawn: {writes:?}");
-        assert_eq!(history.servers.iter().map(|server| server.name.as_str()).collect::<Vec<_>>(), ["Redis, process 1", "Redis, process 2"]);
+        assert_eq!(history.servers.iter().map(|server| server.name.as_str()).collect::<Vec<_>>(), ["the original Redis", "the new Redis"]);
         let events: Vec<(EventKind, Duration)> = history.events.iter().map(|event| (event.kind, event.at)).collect();
         assert_eq!(events, [(EventKind::Fault, ms(1990)), (EventKind::Writable, ms(2500))]);
     }
@@ -454,11 +487,23 @@ mod tests {
         let expected = [
             "redis-0 is killed",
             "the Sentinel of redis-1 counts redis-0 as down",
-            "the Sentinel of redis-1 knows that enough others do so, too",
+            "the Sentinels agree that redis-0 is down: votes 2, quorum 2",
             "the Sentinel of redis-1 names redis-1 as master",
             "redis-1 takes writes",
         ];
         assert_eq!(events, expected);
+    }
+
+    #[test]
+    fn a_loss_is_total_if_no_write_from_before_the_fault_is_left() {
+        let clock = Clock::start();
+        let ledger = ledger(clock, 10);
+        let lost_from = |first: u64| Comparison {
+            missed_unix_ns: (first..2000).step_by(10).map(|at| unix_ns(clock, at)).collect(),
+            ..Comparison::default()
+        };
+        let totals = [0, 10, 2000].map(|first| is_total_loss(&ledger, &lost_from(first), unix_ns(clock, 1995)));
+        assert_eq!(totals, [true, false, false]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, Step, World, faults},
     survival::traffic::{Called, HttpRequest},
     systems::mcp::steps::tenants::server,
 };
@@ -42,11 +42,20 @@ pub(super) async fn call_for(world: &mut World, server: &Server, tenant: &str) -
 /// The inner error says what the server answers instead of its earlier answer.
 pub(super) async fn works_as_before(world: &mut World, server: &Server, tenant: &str) -> Step<Result<(), String>> {
     let expected = world.registered_tenant(server, tenant)?.expected;
-    Ok(match call_for(world, server, tenant).await? {
+    let works = match call_for(world, server, tenant).await? {
         Called::Done(answer) if expected.is_met_by(&answer) => Ok(()),
         Called::Done(answer) => Err(format!("it gives another answer than before: {answer}")),
         other => Err(other.to_string()),
-    })
+    };
+    record_tenant(world, server, tenant, works.is_ok());
+    Ok(works)
+}
+
+/// Lets reports show the registered tenants before and after a fault.
+fn record_tenant(world: &mut World, server: &Server, tenant: &str, is_kept: bool) {
+    if world.state.get::<Register>().tenants.contains_key(&server.tenant_key(tenant)) {
+        faults::record_item(world, &format!("the {} MCP server", server.name), "tenant", tenant, is_kept);
+    }
 }
 
 /// Calls the server's tool for this tenant. The answer must show the same table, bucket or text as after its registration.
@@ -107,7 +116,9 @@ async fn the_server_answers_with_the_text(world: &mut World, server: String, ten
 pub(super) async fn the_server_knows_no_tenant(world: &mut World, server: String, tenant: String) -> Step {
     let mut failures = Vec::new();
     for server in server::running_servers(world, &server).await? {
-        match call_for(world, &server, &tenant).await? {
+        let called = call_for(world, &server, &tenant).await?;
+        record_tenant(world, &server, &tenant, matches!(called, Called::Done(_)));
+        match called {
             Called::Refused(reason) => world.stage.note(format!("{server} says: {reason}")),
             Called::Done(answer) => {
                 failures.push(

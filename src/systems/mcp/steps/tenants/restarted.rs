@@ -16,10 +16,7 @@ use crate::{
         stage::{live::pods_of, variants::edit::put},
         survival::workers,
     },
-    survival::{
-        fault,
-        fault::{Deletion, key_of},
-    },
+    survival::{fault, fault::Deletion},
     systems::mcp::steps::tenants::{backend, server},
     targets::{Kill, Target},
 };
@@ -67,7 +64,7 @@ declare!(the_server_is_deleted: InjectsFault);
 async fn the_server_is_deleted(world: &mut World, server: String) -> Step {
     for server in server::running_servers(world, &server).await? {
         let pod = world.stage.ready_pod(&server, None).await?;
-        faults::a_fault_begins(world, &format!("{} is deleted", key_of(&pod).name));
+        faults::a_fault_begins(world, &format!("the {} MCP server is deleted", server.name));
         fault::delete_pod(world.stage.target().await?.as_ref(), &pod, Deletion::InOrder).await?;
     }
     Ok(())
