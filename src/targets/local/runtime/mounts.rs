@@ -38,8 +38,12 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     let root = &plan.root;
     match &plan.overlay {
         Some(overlay) => {
+            // A kept root has the container's own changes, and its links may lead out of it.
+            let is_first_start = !overlay.upper.join("files").exists() && fs::read_dir(root)?.next().is_none();
             overlaid(overlay, root, plan.spec.root.kept.is_some())?;
-            restore_directories(plan)?;
+            if is_first_start {
+                restore_directories(plan)?;
+            }
         }
         None => bind(root, root, false)?,
     }
