@@ -142,7 +142,8 @@ impl State {
         let features: Vec<String> = subject.system.documents.iter().map(|document| digest_of_feature(document, side.version)).collect();
         let files = if has_guarantees { inputs::files(subject, side.version) } else { Files::new() };
         // Steps may read any object. Their features are compared scenario by scenario.
-        let read_by_steps = has_guarantees.then(|| (whole.hashes(), &files, subject.config.read_by_steps(name)));
+        let lives: Vec<String> = whole.objects.iter().filter_map(Object::life).map(|life| format!("{life:?}")).collect();
+        let read_by_steps = has_guarantees.then(|| (whole.hashes(), lives, &files, subject.config.read_by_steps(name)));
         let of_variants: Vec<_> = variants.iter().map(|(name, set)| (name, set.as_ref().map(|set| set.hashes()))).collect();
         let surroundings = digest((images, clients, faults, read_by_steps, of_variants));
         let content = digest((&hashes, &surroundings));

@@ -77,8 +77,23 @@ fn down_keeps_only_named_volumes(#[case] down: &str, #[case] exit: i32) {
 #[case("", 0)]
 #[case("-t", 1)]
 fn a_terminal_spoils_a_backup(#[case] flag: &str, #[case] exit: i32) {
-    let backup = commands(&format!("docker exec till-redis-1 redis-cli SAVE\ndocker exec {flag} till-redis-1 cat /data/dump.rdb >a.rdb"));
-    verify(&single(""), &format!("{WRITTEN}\n{backup}\nThen a new Redis that loads \"a.rdb\" has every acknowledged write")).is(exit, &[]);
+    let backup = format!(
+        "docker exec till-redis-1 redis-cli SET a $'b\\nc'\ndocker exec till-redis-1 redis-cli SAVE
+        docker exec {flag} till-redis-1 cat /data/dump.rdb >a.rdb\ndocker cp till-redis-1:/data/dump.rdb b.rdb\ncmp a.rdb b.rdb"
+    );
+    verify(&single(""), &format!("{WRITTEN}\n{}\n{KEPT}", commands(&backup))).is(exit, &[]);
+}
+
+#[rstest]
+#[case::a_variable("TAG=6.2 docker compose up -d", 0, "was not recreated")]
+#[case::the_file(
+    "sed -i s/7.0/6.2/ \"$REPOSITORY_ROOT/compose.yaml\"; docker compose down; docker compose up -d",
+    4,
+    "does not read again"
+)]
+#[case::an_env_file("docker compose --env-file other.env up -d", 3, "leave the flag out")]
+fn a_change_that_up_does_not_read_earns_no_plain_tick(#[case] script: &str, #[case] exit: i32, #[case] words: &str) {
+    verify(&single(""), &format!("{WRITTEN}\n{}\n{KEPT}", commands(script))).is(exit, &[words]);
 }
 
 #[test]

@@ -69,6 +69,11 @@ impl Object {
         }
     }
 
+    /// Whether a Compose service binds a file or folder of the host.
+    pub(crate) fn has_bind_mounts(&self) -> bool {
+        self.recorded(BINDS).next().is_some()
+    }
+
     fn recorded(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
         self.places.keys().filter_map(move |key| key.strip_prefix(prefix))
     }

@@ -4,7 +4,10 @@ mod procedure;
 mod restore;
 
 use crate::{
-    base::assumption::Topic,
+    base::{
+        assumption::{Assumption, Effect, Kind, Topic},
+        root::Under as _,
+    },
     manifest::{ObjectKey, Place},
     plan::{mutants::Change, spec::declare},
     scenario::{
@@ -167,10 +170,15 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     let running =
         async { runbook.run(block, target, directory, &environment, LIMIT).await.map_err(|error| Failure::broken(error.to_string())) };
     let was_kept_away = is_kept_away(world).await?;
+    let project_before = project_files(world);
     let began = Instant::now();
     let running = watch::RedisPoller::of(world).during(Box::pin(running));
     let output = unless_known_fault_returns(world, block, Box::pin(running)).await?;
     slow_snapshots.end(world).await?;
+    if project_files(world) != project_before {
+        let text = format!("{what} changed the files of the Compose project, which the run does not read again; apply a variant instead");
+        world.stage.assumed.add(Assumption::new(Kind::Ignored, Effect::Decides, "a change of the Compose file", text));
+    }
     world.stage.evidence().file(&format!("{}.txt", what.replace([' ', '\''], "-")), format!("{}\n{}", block.text, output.transcript()));
     let line =
         output.failed_line.map_or_else(|| block.place.clone(), |line| crate::manifest::Place { line, column: 0, ..block.place.clone() });
@@ -226,6 +234,15 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
 fn last_lines(output: &str) -> String {
     let lines: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty()).collect();
     if lines.is_empty() { "it printed nothing".to_owned() } else { lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n") }
+}
+
+/// The content of the Compose files, and of the `.env` beside each.
+fn project_files(world: &World) -> Vec<Option<Vec<u8>>> {
+    let mut files = BTreeSet::new();
+    for service in world.stage.scope_of_runbooks().set.objects.iter().filter(|object| object.is_of_compose()) {
+        files.extend([service.place.file.clone(), service.place.file.with_file_name(".env")]);
+    }
+    files.iter().map(|file| std::fs::read(file.under(world.stage.trust().root())).ok()).collect()
 }
 
 /// Whether Redis is stopped or scaled to zero. A procedure that ends this is a healing.

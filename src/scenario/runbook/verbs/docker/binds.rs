@@ -30,7 +30,8 @@ impl Bind {
     pub(super) fn new(call: &Call, source: &str, target: &str, is_read_only: bool) -> Result<Self, Halt> {
         let refused = |why: &str| Halt::refused(format!("run -v {source}:{target}"), why);
         let local = resolved(&call.cwd.join(source));
-        if is_own_data(call, &local) {
+        let has_own_data = call.scope.set.bound_data_folders().iter().any(|folder| folder.exists() && resolved(folder).starts_with(&local));
+        if has_own_data || is_own_data(call, &local) {
             return Err(refused("it holds the data of your own Redis; use `--volumes-from`, or `docker compose run`"));
         }
         if local.exists() && !local.is_dir() {

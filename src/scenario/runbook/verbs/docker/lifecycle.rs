@@ -123,6 +123,13 @@ pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
         recreated.clone_from(&named);
     }
 
+    let containers = containers::of(call, &named).await?;
+    let does_nothing = !containers.is_empty() && containers.iter().all(|container| container.status().is_running());
+    if does_nothing && !has_removed_service(call, &named).await? {
+        let why = "was not recreated: `up` does not read changes of variables here; add `--force-recreate`, or apply a variant";
+        call.applied.assumed.extend(named.first().map(|service| Assumption::not_asked(service.subject(), why)));
+    }
+
     let has_dependencies = !args.is("no-deps", false)?;
     let services = if has_dependencies { extended(named, &containers::services(call).await?, needs) } else { named };
     bring_up(call, services.clone(), &recreated, has_dependencies).await?;
@@ -133,6 +140,15 @@ pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
         }
     }
     Ok(())
+}
+
+async fn has_removed_service(call: &Call, services: &[Object]) -> Result<bool, Halt> {
+    for service in services.iter().filter(|service| service.json["spec"]["replicas"] != 0) {
+        if containers::pods_of(call, service).await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Starts the services in order, and creates the containers that they lack.
@@ -235,13 +251,17 @@ pub(super) async fn await_conditions(call: &Call, services: &[Object]) -> Result
     let all = containers::all(call).await?;
     for (name, dependency) in services.iter().filter_map(Object::life).flat_map(|life| life.depends_on) {
         for container in all.iter().filter(|container| container.service.written_name() == name) {
-            await_condition(call, container, dependency.condition).await?;
+            let has_exited = await_condition(call, container, dependency.condition).await?;
+            if has_exited && dependency.condition == Condition::Healthy {
+                return Err(Halt::error(format!("container {} exited (0)", container.name)));
+            }
         }
     }
     Ok(())
 }
 
-async fn await_condition(call: &Call, container: &Container, condition: Condition) -> Result<(), Halt> {
+/// Returns whether the container has exited with 0.
+async fn await_condition(call: &Call, container: &Container, condition: Condition) -> Result<bool, Halt> {
     let has_ended = |status: &ContainerStatus<'_>| !status.is_running();
     let is_decided = |status: &ContainerStatus<'_>| match condition {
         Condition::Started => true,
@@ -259,7 +279,7 @@ async fn await_condition(call: &Call, container: &Container, condition: Conditio
     let status = ContainerStatus::of(&pod, &container.reference.container);
     match status.exit().or(status.last_exit).filter(|_| condition != Condition::Started && has_ended(&status)) {
         Some(exit) if exit.code != 0 => Err(Halt::error(format!("container {} exited ({})", container.name, exit.code))),
-        _ => Ok(()),
+        exit => Ok(exit.is_some()),
     }
 }
 

@@ -71,6 +71,10 @@ impl Command {
         if verb == "up" && !args.is("detach", false)? && !args.is("wait", false)? {
             return Err(Halt::refused(name, "it would not return; add `-d`"));
         }
+        let other_file = project.all("env-file").find(|file| !Path::new(file).ends_with(".env"));
+        if let Some(file) = other_file.filter(|_| verb == "up") {
+            return Err(Halt::refused(format!("{program} --env-file {file} up"), "the scenario has read `.env`; leave the flag out"));
+        }
         Ok(Self { naming, program, verb: verb.clone(), args, project: project.clone() })
     }
 }

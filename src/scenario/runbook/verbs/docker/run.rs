@@ -14,7 +14,10 @@ use super::{
     lifecycle::{await_conditions, bring_up},
 };
 use crate::{
-    base::products,
+    base::{
+        assumption::{Assumption, Kind, Topic},
+        products,
+    },
     manifest::{ImageRef, ManifestSet, Object, expand, pointer},
     targets::{ExecOutput, image::shell::is_shell},
 };
@@ -101,8 +104,12 @@ async fn pod_of_service(call: &mut Call, name: &str, args: &Args) -> Result<Valu
 
     let mut spec = services[0].json["spec"]["template"]["spec"].clone();
     pointer::remove(&mut spec, "/containers/0/readinessProbe");
-    let hosts = services[0].life().into_iter().flat_map(|life| life.wiring.hosts);
-    spec["hostAliases"] = hosts.map(|(name, address)| json!({ "ip": address, "hostnames": [name] })).collect();
+    if services[0].has_bind_mounts() {
+        let subject = services[0].subject();
+        let text =
+            format!("the folders that {subject} binds are copies here, and its files do not reach this machine; bind one with `run -v`");
+        call.applied.assumed.push(Assumption::hindering(Kind::Ignored, subject, text).about(Topic::MissingFile));
+    }
     Ok(spec)
 }
 
