@@ -42,7 +42,7 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
             let is_first_start = !overlay.upper.join("files").exists() && fs::read_dir(root)?.next().is_none();
             overlaid(overlay, root, plan.spec.root.kept.is_some())?;
             if is_first_start {
-                restore_directories(plan)?;
+                restore_directories(overlay, root)?;
             }
         }
         None => bind(root, root, false)?,
@@ -98,7 +98,7 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
 /// Lays what the container writes over its image. Where the upper folder cannot be on this disk, as inside Docker, it is in memory.
 /// Files that are kept for the next start are then in a copy of the image.
 fn overlaid(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
-    let Overlay { lower, upper } = overlay;
+    let Overlay { lower, upper, .. } = overlay;
     let layers = |upper: &Path| -> io::Result<()> {
         let (upper, work) = (upper.join("files"), upper.join("work"));
         for path in [&upper, &work] {
@@ -149,9 +149,9 @@ fn overlaid(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
 }
 
 /// In the cache these directories belong to the user, who must be able to remove them. The container gets them as its image has them.
-fn restore_directories(plan: &Plan) -> io::Result<()> {
-    for (path, (mode, uid, gid)) in &plan.spec.root.directories {
-        let place = plan.root.join(below_root(path));
+fn restore_directories(overlay: &Overlay, root: &Path) -> io::Result<()> {
+    for (path, (mode, uid, gid)) in &overlay.directories {
+        let place = root.join(below_root(path));
         let restored = lchown(&place, Some(*uid), Some(*gid)).and_then(|()| fs::set_permissions(&place, fs::Permissions::from_mode(*mode)));
         restored.map_err(doing(format!("giving {} its owner", path.display())))?;
     }

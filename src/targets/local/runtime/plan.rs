@@ -2,7 +2,7 @@
 
 use super::{ContainerSpec, Mount};
 use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 /// Everything that a container's process needs to know to become itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,6 +28,8 @@ pub(super) struct Overlay {
     pub(super) lower: PathBuf,
     /// A folder of the container's own.
     pub(super) upper: PathBuf,
+    /// Mode, uid and gid of the directories that have others in `lower`.
+    pub(super) directories: BTreeMap<PathBuf, (u32, u32, u32)>,
 }
 
 /// What a process that joins a container runs.

@@ -58,7 +58,8 @@ pub(super) fn build(mut spec: ContainerSpec, directory: &Path, many_users: bool,
         }
         spec.mounts = [files(&spec, &directory.join("files"))?, spec.mounts].concat();
         relative_to_root(&mut spec);
-        return Ok(Plan { root, overlay: Some(Overlay { lower, upper }), binds: Vec::new(), spec, set_groups: many_users, cgroup });
+        let overlay = Overlay { lower, upper, directories: std::mem::take(&mut spec.root.directories) };
+        return Ok(Plan { root, overlay: Some(overlay), binds: Vec::new(), spec, set_groups: many_users, cgroup });
     }
     let tree = Tree { root: directory.join("root"), local: directory.join("local") };
     for path in [&tree.root, &tree.local] {
