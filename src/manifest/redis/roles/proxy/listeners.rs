@@ -110,7 +110,7 @@ fn forwards<'s>(set: &Index<'_>, container: &Container<'s>) -> Vec<Forward<'s>> 
         return vec![of_kind(ListenerKind::Console, ports, hosts.is_some(), hosts)];
     }
     if gateways::is_tunnel(container) {
-        let addresses = gateways::tunnel_addresses(&texts(set, container).join("\n"));
+        let addresses = gateways::routes_of_tunnel(set, container);
         return vec![of_kind(ListenerKind::Tunnel, Vec::new(), true, Some(addresses))];
     }
 

@@ -83,6 +83,11 @@ fn program<T: Copy>(container: &Container<'_>, known: &[(&str, T)]) -> Option<T>
 
 /// The texts that may hold the configuration, with known variables filled in. An init container often copies it into place.
 fn texts(set: &Index<'_>, proxy: &Container<'_>) -> Vec<String> {
+    texts_with_variables(set, proxy, |_| true)
+}
+
+/// `is_setting` selects the variables that the program reads itself.
+fn texts_with_variables(set: &Index<'_>, proxy: &Container<'_>, is_setting: fn(&str) -> bool) -> Vec<String> {
     let mut all = Vec::new();
     for container in proxy.workload.containers().filter(|other| other.init || other.pointer == proxy.pointer) {
         let mut texts: Vec<String> = mounted::files(set, &container).into_iter().map(|file| file.content).collect();
@@ -92,7 +97,9 @@ fn texts(set: &Index<'_>, proxy: &Container<'_>) -> Vec<String> {
             for text in &mut texts {
                 *text = text.replace(&format!("${{{name}}}"), &value).replace(&format!("$({name})"), &value);
             }
-            all.push(format!("{name}={value}"));
+            if is_setting(&name) {
+                all.push(format!("{name}={value}"));
+            }
         }
         all.extend(texts);
     }
