@@ -70,7 +70,7 @@ spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}, minRe
     let steps = r#"Given the workload "web" is ready
 When the command "kubectl get pods -l app=web -o name | wc -l" is run on this machine
 Then the answer is 2"#;
-    shop(("shop.yaml", manifests), "", steps, &[]).run("verify shop").is(0, &["nothing is scaled by load"]);
+    shop(("shop.yaml", manifests), "", steps, &[]).run("verify shop").is(0, &["1 HorizontalPodAutoscaler"]);
 }
 
 #[test]

@@ -10,8 +10,10 @@ Feature: A request uses an earlier answer
       Given the client keeps cookies
       And POST "/login" is sent to the Service "portal"
       And the text between "sid=" and ";" in the header "Set-Cookie" of the answer is kept as "session"
-      When "EXISTS session:${session}" is sent to Redis
-      Then the answer is 1
+      And "EXISTS session:${session}" is sent to Redis
+      And the answer is kept as "count"
+      When "DBSIZE" is sent to Redis
+      Then the answer is "${count}"
       When GET "/me" is sent to the Service "portal"
       Then the answer has status 200
       When POST "/logout" is sent to the Service "portal"
@@ -44,14 +46,16 @@ Feature: A request uses an earlier answer
       And the field "/size" of the answer is kept as "size"
       Then the header "Location" of the answer is "/orders/${order}"
       And the header "Location" of the answer is kept as "path"
+      And the text between "/orders/" and "" in the header "Location" of the answer is kept as "same"
       When GET "${path}" is sent to the Service "portal"
+      And the text between "t" and "a" in the answer is kept as "letter"
       Then the length of the answer is at least "${size}"
       When POST "/echo" is sent to the Service "portal"
         """
-        ${size}
+        ${size}${letter}
         """
         | X-Order | ${order} |
-      Then the answer is "${order} 3"
+      Then the answer is "${same} 3e"
       When the command "redis-cli GET order:${order}" is run in the master
       Then the answer is "tea"
 
