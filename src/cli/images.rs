@@ -7,7 +7,7 @@ use super::{
     target::with_registries,
 };
 use crate::{
-    base::time::written,
+    base::{time::written, trust::Trust},
     config_file::Config,
     report::{Event, size},
     scenario::selection::Selection,
@@ -176,10 +176,10 @@ async fn images(name: &str, config: &Config) -> Result<Vec<String>, Problem> {
         return if is_path { Err(Problem::usage(format!("{name} does not exist"))) } else { Ok(vec![name.to_owned()]) };
     }
 
-    let needed = Selection::of_name(name).images(config).await?;
+    let needed = Selection::of_name(name, Trust::inherited()).images(config).await?;
     match needed.unreadable.into_iter().next() {
         Some(error) => Err(anyhow::Error::new(error).into()),
-        None => Ok(needed.images.into_keys().collect()),
+        None => Ok(needed.images.into_keys().chain(needed.rarely_needed).collect()),
     }
 }
 

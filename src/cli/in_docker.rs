@@ -99,14 +99,14 @@ fn get_images(config: &Config, what: &Selection, color: ColorWhen) -> Result<Del
     docker::check().map_err(anyhow::Error::from)?;
     let runtime = Builder::new_multi_thread().enable_all().build().context("the asynchronous runtime does not start")?;
     let needed = match runtime.block_on(what.images(config)) {
-        Ok(needed) => needed.images,
+        Ok(needed) => needed,
         Err(problem) => {
             tracing::debug!(problem = problem.describe(), "no image goes along");
             return Ok(Delivery::default());
         }
     };
     let programs = Programs::new(config.built_ins, &config.images);
-    let images = needed.into_iter().filter(|(image, _)| programs.needs_pull(image)).map(as_in_docker).collect();
+    let images = needed.images.into_iter().filter(|(image, _)| programs.needs_pull(image)).map(as_in_docker).collect();
 
     let (events, receiver) = unbounded_channel();
     let progress = shown(&runtime, receiver, color)?;
@@ -115,7 +115,11 @@ fn get_images(config: &Config, what: &Selection, color: ColorWhen) -> Result<Del
     if progress.join().is_err() {
         tracing::debug!("the progress thread panicked, which the panic hook has told");
     }
-    Ok(delivery?)
+
+    // These are not pulled ahead, and go along if Docker has them.
+    let mut delivery = delivery?;
+    delivery.of_docker.extend(needed.rarely_needed.into_iter().map(|image| as_in_docker((image, Pull::Never)).0));
+    Ok(delivery)
 }
 
 /// An image that Compose has built has another name in Docker, and no registry has it.

@@ -14,20 +14,26 @@ use crate::{
 };
 use anyhow::Context as _;
 use futures::future::join_all;
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+};
 
 /// The images of a run.
 #[derive(Default)]
 pub(crate) struct NeededImages {
     /// Each with the policy of the first container that has it.
     pub(crate) images: BTreeMap<String, Pull>,
+    /// Those of a path's applications, which most runs do not start.
+    pub(crate) rarely_needed: BTreeSet<String>,
     /// Why the images of some deployments are unknown.
     pub(crate) unreadable: Vec<Arc<ManifestError>>,
 }
 
 impl Selection {
     /// All guarantees of one system or path, on this machine.
-    pub(crate) fn of_name(name: &str) -> Self {
+    pub(crate) fn of_name(name: &str, trust: Trust) -> Self {
         Self {
             names: vec![name.to_owned()],
             manifests: Vec::new(),
@@ -37,7 +43,7 @@ impl Selection {
             guarantees: Vec::new(),
             values: Vec::new(),
             charts: Charts::default(),
-            trust: Trust::inherited(),
+            trust,
             place: Vec::new(),
             is_local: true,
             jobs: None,
@@ -65,6 +71,7 @@ impl Selection {
                 Err(error) => needed.unreadable.push(error),
             }
         }
+        needed.rarely_needed.retain(|image| !needed.images.contains_key(image));
         Ok(needed)
     }
 }
@@ -72,14 +79,18 @@ impl Selection {
 impl NeededImages {
     async fn add(&mut self, cases: &[Case], sets: &[Arc<ManifestSet>]) {
         // Cases that are alike in this deploy the same objects.
-        let kind = |case: &Case| (case.tests_one_redis(), case.tagged_event().is_some(), case.runs_applications());
+        let kind = |case: &Case| (case.is_generic(), case.tests_one_redis(), case.tagged_event().is_some(), case.runs_applications());
         let kinds: BTreeMap<_, &Case> = cases.iter().map(|case| (kind(case), case)).collect();
 
         for case in kinds.into_values() {
+            let is_rare = case.is_generic() && case.tagged_event().is_none() && !case.runs_applications();
             for set in sets {
                 let objects = case.deployed(set).await;
                 for container in objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers()) {
-                    if let Some(image) = container.json["image"].as_str() {
+                    let Some(image) = container.json["image"].as_str() else { continue };
+                    if is_rare {
+                        self.rarely_needed.insert(image.to_owned());
+                    } else {
                         self.images.entry(image.to_owned()).or_insert_with(|| pull_policy(container.json));
                     }
                 }
