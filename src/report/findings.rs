@@ -268,7 +268,7 @@ mod tests {
     #[test]
     fn each_finding_is_one_command_whatever_its_text_says() {
         let expected = "::error file=redis.yaml,line=23,title=[2] The data directory is an emptyDir (survival)::StatefulSet shop/redis (pod deleted, node lost): the data directory is an emptyDir
-::error file=a b/redis%2C1.yaml,line=7,title=[1] Not met%3A A promise (HA-4)::HA-4: lost 9%25,%0A::error::no
+::error file=a b/redis%2C1.yaml,line=7,title=[1] Not met%3A x (HA-4)::HA-4: lost 9%25,%0A::error::no
 ";
         assert_eq!(github(&of_run(&run())), expected);
     }

@@ -487,7 +487,8 @@ mod tests {
         for line in (1..=7).rev() {
             let failed = Outcome::Failed { step: "Then it holds".into(), message: format!("probe {line} fails: detail {line}") };
             let manifests = vec![Place { line, ..Place::of_file("a.yaml") }];
-            scenarios.push(ScenarioResult { manifests, ..ScenarioResult::sample(&format!("A-{line}"), failed) });
+            let stated_title = Some(format!("probe {line} fails"));
+            scenarios.push(ScenarioResult { manifests, stated_title, ..ScenarioResult::sample(&format!("A-{line}"), failed) });
         }
         Run { verdict: Verdict { scenarios, ..Verdict::default() }, ..Run::sample() }
     }

@@ -3,6 +3,14 @@
 use super::{Repository, definitions::shop};
 use std::{fmt::Write as _, fs};
 
+const DEPLOYMENT: &str = "apiVersion: apps/v1
+kind: Deployment
+metadata: {name: redis}
+spec:
+  selector: {matchLabels: {app: redis}}
+  template: {metadata: {labels: {app: redis}}, spec: {containers: [{name: redis, image: 'redis:7'}]}}
+";
+
 /// Steps that fail, each with its title.
 const KINDS: [(&str, &str); 11] = [
     ("Then the setting \"hz\" of Redis is \"20\"", "hz is \"10\", expected \"20\""),
@@ -14,8 +22,11 @@ const KINDS: [(&str, &str); 11] = [
     ("When the command \"ls /no/such/folder\" is run in Redis\nThen the answer is a success", "exits with "),
     ("Then the field \"/resources/limits/cpu\" of the Redis container is 2", "limits.cpu of "),
     ("Then the file \"docs/runbook.md\" is present", "The file is missing"),
-    ("Then Redis has 3 replicas", "Redis has 1 replicas, expected 3"),
-    ("When the document's commands are run\n\"\"\"\necho MOVED elsewhere; exit 1\n\"\"\"\nThen Redis has 1 replica", "fails (exit code 1)"),
+    ("Then Redis has 3 replica in namespace \"default\"", "Redis has 1 replicas, expected 3"),
+    (
+        "When the document's commands are run\n\"\"\"\necho MOVED elsewhere; exit 1\n\"\"\"\nThen the pod is called redis",
+        "fails (exit code 1)",
+    ),
 ];
 
 #[test]
@@ -39,14 +50,16 @@ fn each_kind_of_failure_has_a_title_and_the_evidence_has_the_whole_report() {
 
     assert!(!answer.stdout.contains("MOVED elsewhere"), "the last problem has only a line: {}", answer.stdout);
     for name in ["report.txt", "report.html"] {
-        assert!(read(&format!(".redis-conformance/evidence/latest/{name}")).contains("(exit code 1): MOVED elsewhere"), "{name}");
+        assert!(read(&format!(".redis-conformance/evidence/latest/{name}")).contains("its last output: MOVED elsewhere"), "{name}");
     }
 }
 
 #[test]
 fn a_run_without_a_problem_leaves_no_report() {
-    let repository = shop("Given the manifests\nThen the pod is called redis");
+    let repository = shop("Given the manifests\nThen the object \"Deployment/redis\" is present");
+    repository.write(&[("k8s/redis.yaml", DEPLOYMENT)]);
     let answer = repository.run("verify shop");
+    answer.passes();
     assert!(!answer.output.contains("report.txt"), "{}", answer.output);
     assert!(!repository.root().join(".redis-conformance/evidence/latest/report.txt").exists());
 }

@@ -6,6 +6,7 @@ mod restore;
 use crate::{
     base::{
         assumption::{Assumption, Effect, Kind, Topic},
+        redact::Redactor,
         root::Under as _,
     },
     manifest::{ObjectKey, Place},
@@ -34,8 +35,8 @@ use std::{
 
 /// The longest that one block may take: the time-outs that its own commands name stay below it.
 const LIMIT: Duration = Duration::from_secs(300);
-/// So many lines of its output are in the message of a block that fails.
-const SHOWN_LINES: usize = 3;
+/// So much of its last line of output is in the message of a block that fails.
+const SHOWN_CHARACTERS: usize = 300;
 
 declare!(the_runbook_is_carried_out: MayAddPods, MayAddObjects, RunsRunbook);
 /// Runs the block of commands in the manifests' `README.md` whose first line is `# runbook: ` and this name.
@@ -220,7 +221,7 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     let of_last_call = output.calls.last().map(|call| call.stderr.trim());
     let error = of_last_call.filter(|text| !text.is_empty() && output.stderr.trim().ends_with(text)).unwrap_or(output.stderr.trim());
     // redis-cli and many scripts print their errors on standard output.
-    let error = if error.is_empty() { last_lines(&output.stdout) } else { error.to_owned() };
+    let error = if error.is_empty() { last_output(&output.stdout, world.evidence().redactor()) } else { error.to_owned() };
     let failed = Failure::violated(format!("{what} fails at {line} ({}): {error}", output.ended));
     let failed = failed.titled(&format!("{what} fails ({})", output.ended)).standing_at([line]);
     let Some(run) = world.engine.run.clone() else { return Err(failed) };
@@ -231,9 +232,13 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     Err(if run.saw_tilt() { unless_stalled(&run, failed) } else { failed })
 }
 
-fn last_lines(output: &str) -> String {
-    let lines: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty()).collect();
-    if lines.is_empty() { "it printed nothing".to_owned() } else { lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n") }
+/// Secrets are taken out first, because the cut could split one.
+fn last_output(output: &str, redactor: &Redactor) -> String {
+    redactor.learn_from_output(output.as_bytes());
+    let output = redactor.text(output);
+    let Some(line) = output.lines().rfind(|line| !line.trim().is_empty()) else { return "it printed nothing".to_owned() };
+    let shown: String = line.chars().take(SHOWN_CHARACTERS).collect();
+    format!("its last output: {shown}")
 }
 
 /// The content of the Compose files, and of the `.env` beside each.

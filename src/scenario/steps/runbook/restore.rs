@@ -18,7 +18,7 @@ enum Obstacle {
 }
 
 pub(super) fn record_procedure(world: &mut World, commands: &str) {
-    world.state.get_mut::<Procedures>().0.push_str(&commands.to_lowercase());
+    world.state.get_mut::<Procedures>().0.extend([commands.to_lowercase(), "\n".to_owned()]);
 }
 
 /// The violation, with its cause and its fix if they are known.
@@ -26,8 +26,11 @@ pub(super) async fn nothing_restored(world: &mut World) -> Failure {
     // The violation stands without the settings.
     let is_append_only = world.setting("appendonly").await.is_ok_and(|value| value == "yes");
     let saves = world.setting("save").await.is_ok_and(|value| !value.is_empty());
+    let directory = world.setting("dir").await.unwrap_or_default();
+    let file = world.setting("dbfilename").await.unwrap_or_default();
+    let snapshot = format!("{directory}/{file}").to_lowercase();
 
-    let (cause, change) = match obstacle(&world.state.get::<Procedures>().0, is_append_only, saves) {
+    let (cause, change) = match obstacle(&world.state.get::<Procedures>().0, &snapshot, is_append_only, saves) {
         None => return Failure::violated(NOTHING),
         Some(Obstacle::AppendOnlyFile) => (
             "Redis loads its append-only file and ignores the snapshot",
@@ -42,9 +45,16 @@ pub(super) async fn nothing_restored(world: &mut World) -> Failure {
     Failure::violated(format!("{NOTHING}; {cause}")).titled(&format!("the restore brings nothing back: {cause}")).fixed_by(change)
 }
 
-/// `None` if the commands copy no snapshot, or may deal with the obstacle.
-fn obstacle(commands: &str, is_append_only: bool, saves: bool) -> Option<Obstacle> {
-    if !commands.contains(".rdb") || commands.contains("appendonly") || commands.contains("aof") {
+/// Whether a command names another snapshot and then the one that Redis loads, which a built-in procedure calls `$DUMP`.
+fn copies_to(command: &str, snapshot: &str) -> bool {
+    let mut after_source = command.split_whitespace().skip_while(|word| !word.contains(".rdb")).skip(1);
+    after_source.any(|word| word.trim_matches('"').ends_with(snapshot) || word.ends_with(":$dump"))
+}
+
+/// `None` if the commands copy nothing to the path of the snapshot, or may deal with the obstacle.
+fn obstacle(commands: &str, snapshot: &str, is_append_only: bool, saves: bool) -> Option<Obstacle> {
+    let replaces_snapshot = commands.split(['\n', ';', '&']).any(|command| copies_to(command, snapshot));
+    if !replaces_snapshot || commands.contains("appendonly") || commands.contains("aof") {
         return None;
     }
     if is_append_only {
@@ -61,17 +71,18 @@ mod tests {
     use super::*;
 
     #[rstest::rstest]
-    #[case("cp a.rdb r:/data; rollout restart", true, Some(Obstacle::AppendOnlyFile))]
-    #[case("cp a.rdb r:/data; rollout restart", false, Some(Obstacle::SaveAtShutdown))]
-    #[case("cp a.rdb r:/data; config set appendonly no; rollout restart", true, None)]
-    #[case("cp a.rdb r:/data; shutdown nosave; rollout restart", false, None)]
-    #[case("cp a.rdb r:/data", false, None)]
+    #[case("cp a.rdb r:/data/dump.rdb; rollout restart", true, Some(Obstacle::AppendOnlyFile))]
+    #[case("cp a.rdb r:/data/dump.rdb; rollout restart", false, Some(Obstacle::SaveAtShutdown))]
+    #[case("cp a.rdb r:/data/dump.rdb; config set appendonly no; rollout restart", true, None)]
+    #[case("cp a.rdb r:/data/dump.rdb; shutdown nosave; rollout restart", false, None)]
+    #[case("cp a.rdb r:/data/dump.rdb", false, None)]
+    #[case("cp r:/data/dump.rdb a.rdb; cp a.rdb r:/tmp/dump.rdb; rollout restart", true, None)]
     #[case("redis-cli --pipe < keys; rollout restart", true, None)]
     fn a_procedure_is_blamed_only_for_what_it_does_not_deal_with(
         #[case] commands: &str,
         #[case] is_append_only: bool,
         #[case] expected: Option<Obstacle>,
     ) {
-        assert_eq!(obstacle(commands, is_append_only, true), expected);
+        assert_eq!(obstacle(commands, "/data/dump.rdb", is_append_only, true), expected);
     }
 }
