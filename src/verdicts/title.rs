@@ -17,7 +17,7 @@ const FEWEST_WORDS: usize = 3;
 const FILE_TYPES: [&str; 9] = ["conf", "env", "feature", "json", "md", "sh", "tpl", "yaml", "yml"];
 
 /// A sentence may begin with a name, such as `redis-0` or `maxmemory`, which must keep its case. These words are no names.
-const OPENERS: &str = "a acknowledged after all an at both clients container database each every interrupted it its no none not nothing one only pod \
+const OPENERS: &str = "a acknowledged after all an another at both clients container database each every interrupted it its no none not nothing one only pod \
     pods port some the there these this three timed two up waited when with without writes";
 
 impl Finding {

@@ -9,6 +9,8 @@ metadata: {name: redis}
 spec:
   selector: {matchLabels: {app: redis}}
   template: {metadata: {labels: {app: redis}}, spec: {containers: [{name: redis, image: 'redis:7'}]}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
 ";
 
 /// Steps that fail, each with its title.
@@ -25,7 +27,7 @@ const KINDS: [(&str, &str); 11] = [
     ("Then Redis has 3 replica in namespace \"default\"", "Redis has 1 replicas, expected 3"),
     (
         "When the document's commands are run\n\"\"\"\necho MOVED elsewhere; exit 1\n\"\"\"\nThen the pod is called redis",
-        "fails (exit code 1)",
+        "fails (ended with exit code 1)",
     ),
 ];
 

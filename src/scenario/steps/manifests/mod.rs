@@ -65,7 +65,7 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
             let place = if data.mount.is_empty() { &data.place } else { &workload.place_of(&data.mount) };
             Err(Failure::violated_at(place.clone(), format!("the data directory {} is on {}", data.dir, describe(&data.volume)))
                 .titled("the data directory is on no claim")
-                .titled(&format!("the data directory is on {}, expected a claim", describe(&data.volume))))
+                .titled(&format!("no claim holds the data directory, which is on {}", describe(&data.volume))))
         }
     }
 }
