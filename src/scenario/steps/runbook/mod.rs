@@ -245,7 +245,7 @@ fn last_output(output: &str, redactor: &Redactor) -> String {
 fn project_files(world: &World) -> Vec<Option<Vec<u8>>> {
     let mut files = BTreeSet::new();
     for service in world.stage.scope_of_runbooks().set.objects.iter().filter(|object| object.is_of_compose()) {
-        files.extend([service.place.file.clone(), service.place.file.with_file_name(".env")]);
+        files.extend([service.place.file.to_path_buf(), service.place.file.with_file_name(".env")]);
     }
     files.iter().map(|file| std::fs::read(file.under(world.stage.trust().root())).ok()).collect()
 }
