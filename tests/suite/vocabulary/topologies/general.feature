@@ -21,6 +21,17 @@ Feature: Each general step on each topology
       And the duration of each answer is at most 30 seconds
 
     @shared
+    Scenario: an earlier answer is used
+      Given Redis runs
+      And "SET kept:a order-7-paid" is sent to the master
+      When "GET kept:a" is sent to the master
+      And the answer is kept as "whole"
+      And the text between "order-" and "-paid" in the answer is kept as "number"
+      And "SET kept:${number} ${whole}" is sent to the master
+      And "GET kept:7" is sent to the master
+      Then the answer is "order-7-paid"
+
+    @shared
     Scenario: each Redis is asked
       Given Redis runs
       When "INFO" is sent to each Redis
@@ -94,6 +105,7 @@ Feature: Each general step on each topology
     Scenario: an application is asked
       Given Redis "redis" runs
       And the workload "notes" is ready
+      And the client keeps cookies
       And GET "/count" is sent to the Service "notes:8080"
       And the tool "sum" is called at "/mcp" of the Service "calculator:8000"
         """
