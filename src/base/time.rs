@@ -18,9 +18,17 @@ pub fn in_seconds(time: SystemTime) -> String {
 /// In the letters of `strftime`; what lies before 1970 is taken for its first moment.
 #[must_use]
 pub fn written(time: SystemTime, format: &str) -> String {
+    strtime::format(format, timestamp(time)).unwrap_or_default()
+}
+
+/// `Timestamp::now` needs a feature of jiff that only the Kubernetes client turns on.
+pub(crate) fn now() -> Timestamp {
+    timestamp(SystemTime::now())
+}
+
+fn timestamp(time: SystemTime) -> Timestamp {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let stamp = Timestamp::new(since.as_secs().cast_signed(), since.subsec_nanos().cast_signed()).unwrap_or(Timestamp::MAX);
-    strtime::format(format, stamp).unwrap_or_default()
+    Timestamp::new(since.as_secs().cast_signed(), since.subsec_nanos().cast_signed()).unwrap_or(Timestamp::MAX)
 }
 
 /// The whole second that a time in RFC 3339 lies in; `None` for what is no time, and before 1970.

@@ -1,7 +1,10 @@
 //! The cookies of a scenario's HTTP requests. All are stored, so that a refusal can be traced to one that was not sent.
 
 use crate::{
-    base::assumption::{Assumption, Kind},
+    base::{
+        assumption::{Assumption, Kind},
+        time,
+    },
     plan::spec::declare,
     scenario::steps::{Failure, Step, World, caveat},
     survival::traffic::{HttpAnswer, HttpRequest},
@@ -39,11 +42,11 @@ impl Cookies {
     }
 
     pub(super) fn add_to(&self, request: &HttpRequest) -> OutgoingRequest {
-        self.jar().outgoing(request, Timestamp::now())
+        self.jar().outgoing(request, time::now())
     }
 
     pub(super) fn store(&self, sent: OutgoingRequest, answer: &HttpAnswer) {
-        self.jar().store(sent, answer, Timestamp::now());
+        self.jar().store(sent, answer, time::now());
     }
 }
 
