@@ -388,7 +388,7 @@ impl Search<'_> {
     /// Rolls the change out over data. The old manifests are rendered already, with their own values.
     async fn roll_out(&self, target: &Target, set: &ManifestSet, new: &Path) -> Result<Trial, Problem> {
         let rendered = self.scratch.join("old.yaml");
-        std::fs::write(&rendered, set.to_yaml()?).context("the old manifests cannot be written")?;
+        std::fs::write(&rendered, set.with_annotated_lives().to_yaml()?).context("the old manifests cannot be written")?;
         let upgrade = ["--event=upgrade".into(), format!("--from={}", normal(&rendered).display())];
         let comparison = Comparison { is_old_supplied: !target.candidate.with.is_empty(), ..Comparison::default() };
         Trial::run(&self.loading.trust, new, comparison, &[&self.options[..], &upgrade, &target.arguments()].concat()).await

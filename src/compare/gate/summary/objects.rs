@@ -49,6 +49,7 @@ impl ObjectEdit {
 /// Those of the `redis` workloads come first, labels and annotations last.
 pub(super) fn edits(old: ManifestSet, new: ManifestSet, redis: &BTreeSet<String>, redactor: &Redactor) -> Vec<ObjectEdit> {
     let is_of_compose = new.objects.iter().any(Object::is_of_compose);
+    let of_lives = life_edits(&old, &new);
     let sets = [old, new].map(without_name_hashes);
     let indexes = sets.each_ref().map(Index::of);
     let mut keys: BTreeSet<ObjectKey> = sets.iter().flat_map(|set| &set.objects).map(Object::key).collect();
@@ -71,7 +72,25 @@ pub(super) fn edits(old: ManifestSet, new: ManifestSet, redis: &BTreeSet<String>
     }
 
     ranked.sort_by_key(|(rank, _)| *rank);
-    ranked.into_iter().map(|(_, edit)| edit).collect()
+    ranked.into_iter().map(|(_, edit)| edit).chain(of_lives).collect()
+}
+
+/// The edits of the keys of Compose services that no field of an object has.
+fn life_edits(old: &ManifestSet, new: &ManifestSet) -> Vec<ObjectEdit> {
+    let mut edits = Vec::new();
+    for service in new.objects.iter().filter(|object| object.is_of_compose()) {
+        let (Some(before), Some(after)) = (old.get(&service.key()).and_then(Object::life), service.life()) else { continue };
+        let keys = [
+            ("restart", before.restart != after.restart),
+            ("depends_on", before.depends_on != after.depends_on),
+            ("ipv4_address", before.wiring.address != after.wiring.address),
+            ("extra_hosts", before.wiring.hosts != after.wiring.hosts),
+        ];
+        for (key, _) in keys.into_iter().filter(|(_, differs)| *differs) {
+            edits.push(ObjectEdit { subject: service.subject(), text: format!(": {key} is edited"), ..ObjectEdit::default() });
+        }
+    }
+    edits
 }
 
 fn holds_entries(kind: &str) -> bool {

@@ -22,6 +22,8 @@ use std::collections::BTreeMap;
 
 /// The start of the key in `Object::places` that has the [`Life`] as JSON. Variants that differ only in it stay equal objects.
 const LIFE: &str = "/compose-life/";
+/// Has the [`Life`] as JSON where the places of an object are lost: in a file, a hash or a pod.
+pub(crate) const LIFE_ANNOTATION: &str = "redis-conformance.io/compose-life";
 
 /// How the container of a service starts, stops and is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,13 +133,26 @@ impl Project {
     }
 }
 
+impl ManifestSet {
+    /// A copy whose YAML and hashes include the life of each service.
+    pub(crate) fn with_annotated_lives(&self) -> Self {
+        let mut set = self.clone();
+        for object in &mut set.objects {
+            let Some(life) = object.life() else { continue };
+            object.json["metadata"]["annotations"][LIFE_ANNOTATION] = serde_json::json!(life).to_string().into();
+        }
+        set
+    }
+}
+
 impl Object {
     /// `None` unless it is the Deployment of a Compose service.
     pub(crate) fn life(&self) -> Option<Life> {
         if self.kind() != "Deployment" {
             return None;
         }
-        serde_json::from_str(self.places.keys().find_map(|key| key.strip_prefix(LIFE))?).ok()
+        let in_places = self.places.keys().find_map(|key| key.strip_prefix(LIFE));
+        serde_json::from_str(in_places.or_else(|| self.annotation(LIFE_ANNOTATION))?).ok()
     }
 
     /// What Docker calls the named volume that this claim stands for.

@@ -70,7 +70,7 @@ pub(crate) use development::{Development, is_for_development};
 pub(crate) use dns::is_loopback;
 pub(in crate::manifest) use dns::{Dns, Lookup};
 pub(crate) use fields::is_field as is_service_field;
-pub(crate) use life::{Condition, Life};
+pub(crate) use life::{Condition, LIFE_ANNOTATION, Life};
 pub(crate) use misplaced::MISPLACED_VOLUME;
 pub(crate) use names::Names;
 pub(in crate::manifest) use paths::{

@@ -5,25 +5,24 @@ use crate::{
     base::assumption::{Assumption, Effect, Kind},
     manifest::{
         Object,
-        compose::{HOST_NAME, Life},
+        compose::{HOST_NAME, LIFE_ANNOTATION, Life},
     },
 };
 use serde_json::{Value, json};
 
-const ANNOTATION: &str = "redis-conformance.io/compose-life";
 /// The node that stands for the one host of a project.
 const HOST_NODE: &str = "node-1";
 
 /// `None` unless the pod is the container of a Compose service.
 pub(super) fn of(pod: &Value) -> Option<Life> {
-    serde_json::from_str(pod["metadata"]["annotations"][ANNOTATION].as_str()?).ok()
+    serde_json::from_str(pod["metadata"]["annotations"][LIFE_ANNOTATION].as_str()?).ok()
 }
 
 /// Writes the life of a service into the pod template that goes out. Returns what that assumes of the host.
 pub(super) fn give(service: &Object, outgoing: &mut Value) -> Option<Assumption> {
     let life = service.life()?;
     let template = &mut outgoing["spec"]["template"];
-    template["metadata"]["annotations"][ANNOTATION] = json!(life).to_string().into();
+    template["metadata"]["annotations"][LIFE_ANNOTATION] = json!(life).to_string().into();
     for (name, address) in &life.wiring.hosts {
         json::list_mut(&mut template["spec"]["hostAliases"]).push(json!({ "ip": address, "hostnames": [name] }));
     }
