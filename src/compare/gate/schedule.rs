@@ -75,6 +75,13 @@ struct EarlyResult {
     result: ScenarioResult,
 }
 
+struct EndedJob {
+    /// The index of its set.
+    index: usize,
+    kind: JobKind,
+    tried: Result<Tried, Problem>,
+}
+
 impl SetProgress<'_> {
     fn is_complete(&self) -> bool {
         self.open.is_empty()
@@ -86,7 +93,7 @@ impl SetProgress<'_> {
         if self.open.iter().all(|job| job.kind != JobKind::Events) {
             self.done.values().for_each(|more| tried.extend(more));
         }
-        self.early.values().for_each(|early| tried.extend(&early.regressions(self.set)));
+        self.early.values().for_each(|early| tried.extend(&early.regressions()));
         tried
     }
 
@@ -97,21 +104,21 @@ impl SetProgress<'_> {
     }
 
     /// Returns whether this result completes a regression.
-    fn add_early(&mut self, early: EarlyResult) -> bool {
+    fn add_early(&mut self, early: &EarlyResult) -> bool {
         if self.done.contains_key(&early.kind) {
             return false;
         }
-        let results = self.early.entry(early.kind).or_default();
-        results.add(early.side, early.result);
-        !results.regressions(self.set).results[1].scenarios.is_empty()
+        self.early.entry(early.kind).or_insert_with(|| EarlyResults::of(self.set)).add(early.side, &early.result)
     }
 
     fn not_run(&self) -> NotRun {
         let mut cases = self.set.cases();
         cases.retain(|case| self.open.iter().any(|job| job.has(case)));
         for early in self.early.values() {
-            let ended = early.regressions(self.set).results.into_iter().flat_map(|results| results.scenarios);
-            ended.for_each(|result| cases.retain(|case| !is_result_of(&result, &case.guarantee, &case.scenario)));
+            let ended = early.regressions().results.into_iter().flat_map(|results| results.scenarios);
+            for result in ended {
+                cases.retain(|case| !is_result_of(&result, &case.guarantee, &case.scenario));
+            }
         }
         let guarantees: BTreeSet<String> = cases.into_iter().map(|case| case.guarantee).collect();
         let mut guarantees = Vec::from_iter(guarantees);
@@ -159,26 +166,18 @@ impl<'s> Schedule<'s> {
         // Every run is awaited, so that it can clean up.
         let mut failure = None;
         while !running.is_empty() {
-            let changed_set = tokio::select! {
-                Some(early) = early_results.recv() => {
-                    let index = early.index;
-                    if self.sets[index].add_early(early) { Some(index) } else { None }
-                }
-                Some((index, kind, result)) = running.next() => match result {
-                    Ok(tried) => {
-                        self.sets[index].finish(kind, tried);
-                        Some(index)
-                    }
-                    Err(problem) if problem.is_interrupt() && stop.is_cancelled() => None,
-                    Err(problem) => {
-                        failure.get_or_insert(problem);
-                        stop.cancel();
-                        None
-                    }
-                },
+            let has_new_regression = tokio::select! {
+                Some(early) = early_results.recv() => Ok(self.add_early_result(&early)),
+                Some(ended) = running.next() => self.add_ended_job(ended),
             };
-            if changed_set.is_some_and(|index| self.announce_regressions(index)) && self.runs.asked.fail_fast {
-                stop.cancel();
+            match has_new_regression {
+                Ok(true) if self.runs.asked.fail_fast => stop.cancel(),
+                Ok(_) => {}
+                Err(problem) if problem.is_interrupt() && stop.is_cancelled() => {}
+                Err(problem) => {
+                    failure.get_or_insert(problem);
+                    stop.cancel();
+                }
             }
         }
         self.share_results();
@@ -187,6 +186,17 @@ impl<'s> Schedule<'s> {
             return Err(Problem::interrupted());
         }
         failure.map_or(Ok(()), Err)
+    }
+
+    /// Returns whether it shows a new regression.
+    fn add_early_result(&mut self, early: &EarlyResult) -> bool {
+        self.sets[early.index].add_early(early) && self.announce_regressions(early.index)
+    }
+
+    /// Returns whether it shows a new regression.
+    fn add_ended_job(&mut self, ended: EndedJob) -> Result<bool, Problem> {
+        self.sets[ended.index].finish(ended.kind, ended.tried?);
+        Ok(self.announce_regressions(ended.index))
     }
 
     /// Each with the index of its set. The first round only checks the files.
@@ -261,18 +271,18 @@ impl<'s> Schedule<'s> {
     }
 }
 
-/// Gives the result with the index of the set and the kind of the job.
 async fn run_job(
     runs: &Runs<'_>,
     (index, set): (usize, &Set),
     job: &Job,
     stop: &CancellationToken,
     early_results: &UnboundedSender<EarlyResult>,
-) -> (usize, JobKind, Result<Tried, Problem>) {
+) -> EndedJob {
     let on_scenario = |side, result| {
         if early_results.send(EarlyResult { index, kind: job.kind, side, result }).is_err() {
             tracing::debug!("the round has ended before its job");
         }
     };
-    (index, job.kind, JobRun { runs, set, job, stop, is_repeat: false, on_scenario: &on_scenario }.run().await)
+    let tried = JobRun { runs, set, job, stop, is_repeat: false, on_scenario: &on_scenario }.run().await;
+    EndedJob { index, kind: job.kind, tried }
 }
