@@ -2,19 +2,32 @@
 
 use super::{digest::digest, version::Version};
 use crate::{
-    manifest::{home_under, inputs::files_below, is_manifest_name, meaning, neighbourhood, normal},
+    manifest::{
+        LoadOptions, compose, home_under,
+        inputs::{InputGraph, files_below},
+        inventory::Candidate,
+        is_manifest_name, meaning, neighbourhood, normal,
+    },
     plan::spec::Property,
-    scenario::{case::Subject, monitoring::Dashboard},
+    scenario::{
+        case::{Subject, Variant},
+        monitoring::Dashboard,
+    },
 };
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
+};
 
 /// The digest of each file, by its path from the top of the repository.
 pub(super) type Files = BTreeMap<PathBuf, String>;
 
-pub(super) fn files(subject: &Subject, version: &Version) -> Files {
+pub(super) fn files(subject: &Subject, version: &Version, of_runbook: &BTreeSet<PathBuf>) -> Files {
     let is_readable = |file: &PathBuf| file.is_file() && subject.options.trust.admits_path(file);
     let mut files = Files::new();
-    for file in looked_up(subject, version).into_iter().filter(|file| version.trust.is_inside(file)).filter(is_readable) {
+    let found = looked_up(subject, version).into_iter().chain(of_runbook.iter().cloned());
+    for file in found.filter(|file| version.trust.is_inside(file)).filter(is_readable) {
         // In a runbook, a comment marks the block.
         let content = if is_manifest_name(&file) { meaning(&file) } else { fs::read(&file).ok() };
         files.insert(version.portable(&normal(&file)).to_owned(), digest(content));
@@ -23,6 +36,18 @@ pub(super) fn files(subject: &Subject, version: &Version) -> Files {
         files.insert(version.portable(&normal(&file)).to_owned(), digest(fs::read(&file).ok()));
     }
     files
+}
+
+/// The files that these variants are made from.
+pub(super) async fn of_variants(subject: &Subject, names: &[&String], version: &Version, listing: &LoadOptions) -> BTreeSet<PathBuf> {
+    let mut roots = Vec::new();
+    for name in names {
+        let Variant::Overlay(folder, _) = subject.variant(name).await else { continue };
+        let project = if *name == "compose" { compose::files_of(&folder, version.root()) } else { Vec::new() };
+        let paths = if project.is_empty() { vec![folder] } else { project };
+        roots.extend(Candidate::of_paths(&paths, listing).roots(listing));
+    }
+    InputGraph::within(&version.top, listing.clone()).inputs(&roots).files
 }
 
 /// The files that a team's steps name, by themselves or by their folder.

@@ -22,6 +22,7 @@ mod releases;
 mod repaired;
 mod request;
 mod rules;
+mod runbook;
 mod schedule;
 mod set;
 mod sets;

@@ -11,6 +11,7 @@ use crate::{
 };
 use std::{
     cell::RefCell,
+    collections::BTreeSet,
     env, fs,
     hash::Hash,
     io,
@@ -53,6 +54,36 @@ impl VerdictCache {
             tracing::debug!(%error, "verdicts are not kept");
         }
     }
+}
+
+/// Whether the `other` version has each bad result of this verdict too.
+///
+/// A race may have decided one that a single run shows. In the cache, it would excuse a real one in the next change.
+pub(super) fn is_confirmed_by(verdict: &Results, other: &Results) -> bool {
+    bad_results(verdict).is_subset(&bad_results(other))
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct BadResult<'r> {
+    guarantee: &'r str,
+    scenario: &'r str,
+    /// The workload of an event.
+    redis: Option<&'r str>,
+    fate: Option<Fate>,
+    errors: BTreeSet<&'r str>,
+}
+
+fn bad_results(verdict: &Results) -> BTreeSet<BadResult<'_>> {
+    let mut all = BTreeSet::new();
+    for result in &verdict.scenarios {
+        let fate = result.survival.as_ref().map(|survival| survival.fate);
+        if matches!(result.outcome, Outcome::Failed { .. }) || fate.is_some_and(|fate| fate != Fate::Keeps) {
+            let redis = result.survival.as_ref().map(|survival| survival.redis.as_str());
+            let errors = result.errors().map(|error| error.id.as_str()).collect();
+            all.insert(BadResult { guarantee: &result.guarantee, scenario: &result.scenario, redis, fate, errors });
+        }
+    }
+    all
 }
 
 fn is_final(scenario: &ScenarioResult) -> bool {
@@ -119,4 +150,27 @@ fn shrink() -> io::Result<()> {
     all.sort();
     let surplus = all.len().saturating_sub(MOST);
     all.into_iter().take(surplus).try_for_each(|(_, path)| fs::remove_file(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// JOB-1 and JOB-2 hold, unless they are named.
+    fn verdict(violated: &[&str]) -> Results {
+        let result = |id| {
+            let failure = Outcome::Failed { step: "Then it holds".into(), message: "it does not".into() };
+            ScenarioResult::sample(id, if violated.contains(&id) { failure } else { Outcome::Passed })
+        };
+        Results { scenarios: vec![result("JOB-1"), result("JOB-2")], ..Results::default() }
+    }
+
+    #[rstest::rstest]
+    #[case::a_pass(&[], &["JOB-1"], true)]
+    #[case::a_violation_in_both_versions(&["JOB-1"], &["JOB-1", "JOB-2"], true)]
+    #[case::a_violation_in_one_run(&["JOB-1"], &[], false)]
+    #[case::beside_an_old_one(&["JOB-1", "JOB-2"], &["JOB-1"], false)]
+    fn a_violation_counts_if_it_was_seen_twice(#[case] own: &[&str], #[case] other: &[&str], #[case] is_confirmed: bool) {
+        assert_eq!(is_confirmed_by(&verdict(own), &verdict(other)), is_confirmed);
+    }
 }

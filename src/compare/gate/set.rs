@@ -1,13 +1,17 @@
 //! Manifests under one name, before and after a change.
 
 use super::{
+    diff::reads,
     gaps::Gap,
     loss::Loss,
     rules::Rules,
     state::{State, claims},
 };
 use crate::{manifest::ObjectKey, scenario::case::Case};
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Set {
@@ -68,6 +72,16 @@ impl Set {
 
     pub(super) fn has_guarantees(&self) -> bool {
         self.states.iter().flatten().any(|state| state.has_guarantees)
+    }
+
+    /// Whether a run with another version of this file would not test the change.
+    pub(super) fn requires(&self, file: &Path) -> bool {
+        reads(&self.sources, file) || self.states.iter().flatten().any(|state| reads(&state.required_files, file))
+    }
+
+    /// Whether its scenarios can read this file in either version.
+    pub(super) fn may_read(&self, file: &Path) -> bool {
+        self.states.iter().flatten().any(|state| state.files.contains_key(file))
     }
 
     /// The scenarios of its guarantees in both versions.

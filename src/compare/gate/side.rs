@@ -1,6 +1,6 @@
 //! The deployments of one version: which there are, what each is made from, and what it renders.
 
-use super::{diff::Diff, digest::digest, request::Request, version::Version};
+use super::{diff::Diff, digest::digest, request::Request, runbook::procedures, version::Version};
 use crate::{
     base::{root::Under as _, trust::Trust},
     config_file::Config,
@@ -8,14 +8,13 @@ use crate::{
         Listed, LoadOptions, ManifestError, ManifestSet, Object, Releases,
         inputs::{InputGraph, Inputs},
         inventory::{Candidate, Kind, Survey},
-        mentions_redis, neighbourhood, normal,
+        mentions_redis, normal,
     },
     plan::spec::{Property, System},
     scenario::{
         case::{Subject, Variant},
         named_files::paths_of_command,
         problem::Problem,
-        runbook::Document,
         selection::Selection,
     },
 };
@@ -252,10 +251,10 @@ fn survey(version: &Version, paths: &[PathBuf], is_whole: bool, options: &LoadOp
 /// Admits the shell scripts of a system of the base.
 fn record_scripts(system: &System, trust: &Trust) {
     let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
-    let mut steps = guarantees.flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps);
+    let steps = guarantees.flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps);
     let mut scripts = Vec::new();
     let mut paths = BTreeSet::new();
-    for step in steps.clone() {
+    for step in steps {
         if Property::RunsDocString.is_of(step) {
             scripts.extend(step.docstring.clone());
         }
@@ -266,11 +265,6 @@ fn record_scripts(system: &System, trust: &Trust) {
         }
     }
     trust.record_named(paths);
-    if steps.any(|step| Property::RunsRunbook.is_of(step)) {
-        let runbooks = neighbourhood(&system.tree, trust.root())
-            .into_iter()
-            .filter_map(|folder| Document::read(&folder.join("README.md").under(trust.root())).ok());
-        scripts.extend(runbooks.flat_map(|runbook| runbook.blocks).filter(|block| block.id.is_some()).map(|block| block.text));
-    }
+    scripts.extend(procedures(system, trust.root()).into_iter().map(|procedure| procedure.script));
     scripts.iter().for_each(|script| trust.record_script(script));
 }

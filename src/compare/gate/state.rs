@@ -3,6 +3,7 @@
 use super::{
     digest::digest,
     inputs::{self, Files},
+    runbook,
     side::{Rendered, Side, variants_of},
     version::Version,
 };
@@ -55,6 +56,8 @@ pub(super) struct State {
     pub(super) has_guarantees: bool,
     /// The files that its scenarios can read.
     pub(super) files: Files,
+    /// The files that its variants are made from, and that its runbook uses.
+    pub(super) required_files: BTreeSet<PathBuf>,
     /// The objects of the variants that they use.
     pub(super) variants: BTreeMap<String, Arc<ManifestSet>>,
     /// `verify` needs its paths and [`Self::arguments`]; its name is not enough.
@@ -135,16 +138,24 @@ impl State {
         let secrets = |set: &ManifestSet| set.of_kind("Secret").map(Object::hash).collect::<BTreeSet<_>>();
         let is_exact = candidate.is_none() || upgraded.as_ref().is_some_and(|set| secrets(set) != secrets(&needed.set));
         let compared = |set: &ManifestSet| if is_exact { set.clone() } else { without_versions(set, &applications) };
-        let hashes = digest((compared(&needed.set).hashes(), upgraded.as_ref().map(|set| compared(set).hashes())));
+        let hashes = digest((compared(&needed.set.with_annotated_lives()).hashes(), upgraded.as_ref().map(|set| compared(set).hashes())));
         let clients = Applications::of_set(&compared(whole)).fingerprint() + &subject.workers().await.fingerprint();
         // A policy may select a client by its version.
         let faults = applications.connections.iter().filter(|connection| connection.fault.is_some()).count();
         let features: Vec<String> = subject.system.documents.iter().map(|document| digest_of_feature(document, side.version)).collect();
-        let files = if has_guarantees { inputs::files(subject, side.version) } else { Files::new() };
-        // Steps may read any object. Their features are compared scenario by scenario.
-        let lives: Vec<String> = whole.objects.iter().filter_map(Object::life).map(|life| format!("{life:?}")).collect();
-        let read_by_steps = has_guarantees.then(|| (whole.hashes(), lives, &files, subject.config.read_by_steps(name)));
-        let of_variants: Vec<_> = variants.iter().map(|(name, set)| (name, set.as_ref().map(|set| set.hashes()))).collect();
+        let mut files = Files::new();
+        let mut required_files = BTreeSet::new();
+        let mut read_by_steps = None;
+        if has_guarantees {
+            let of_runbook = runbook::used_files(subject, side.version, &side.listing);
+            let of_variants = inputs::of_variants(subject, &Vec::from_iter(variants.keys()), side.version, &side.listing).await;
+            files = inputs::files(subject, side.version, &of_runbook);
+            required_files = of_runbook.union(&of_variants).filter_map(|file| side.version.in_repository(file)).collect();
+            // Steps may read any object. Their features are compared scenario by scenario.
+            read_by_steps = Some(digest((whole.with_annotated_lives().hashes(), &files, subject.config.read_by_steps(name))));
+        }
+        let of_variants: Vec<_> =
+            variants.iter().map(|(name, set)| (name, set.as_ref().map(|set| set.with_annotated_lives().hashes()))).collect();
         let surroundings = digest((images, clients, faults, read_by_steps, of_variants));
         let content = digest((&hashes, &surroundings));
         let read = if has_guarantees { whole.as_ref() } else { &needed.set };
@@ -180,6 +191,7 @@ impl State {
             form: None,
             has_guarantees,
             files,
+            required_files,
             variants: variants.into_iter().filter_map(|(name, set)| Some((name, set?))).collect(),
             surroundings,
             hashes,
@@ -228,7 +240,7 @@ impl State {
             for redis in &roles.redis {
                 let (mut own, peers) = (roles.clone(), peers(&roles, redis));
                 own.redis.retain(|other| peers.iter().any(|(peer, _)| peer.id == other.server.id));
-                let text = digest((set.relevant(&own).set.hashes(), &self.surroundings));
+                let text = digest((set.relevant(&own).set.with_annotated_lives().hashes(), &self.surroundings));
                 all.entry(redis.server.id.workload.to_string()).or_default().push_str(&text);
             }
         }

@@ -1,7 +1,14 @@
 //! Runs `verify` for one job in both versions of the files, unless the same was run before.
 
 use super::{
-    budget::PodBudget, digest::digest, jobs::Job, past::VerdictCache, request::Request, set::Set, state::State, uses::Uses,
+    budget::PodBudget,
+    digest::digest,
+    jobs::Job,
+    past::{VerdictCache, is_confirmed_by},
+    request::Request,
+    set::Set,
+    state::State,
+    uses::Uses,
     version::Version,
 };
 use crate::{
@@ -58,6 +65,25 @@ struct Options {
     comparison: Comparison,
 }
 
+/// One call of `verify`.
+struct Invocation<'i> {
+    version: &'i Version,
+    /// Systems or paths.
+    names: &'i [String],
+    options: &'i Options,
+    /// The arguments that add files and values.
+    files: &'i [String],
+    load: Load,
+}
+
+/// The results of one version.
+#[derive(Default)]
+struct VersionVerdict {
+    results: Results,
+    /// Their key in the cache, if they come from a new run.
+    new_key: Option<String>,
+}
+
 /// The results of a set; empty ones where nothing was to be tried.
 #[derive(Clone, Default)]
 pub(super) struct Tried {
@@ -94,24 +120,44 @@ impl JobRun<'_> {
     /// A run was interrupted, or gave no report.
     pub(super) async fn run(self) -> Result<Tried, Problem> {
         let [base, change] = self.runs.versions;
-        let results = match futures::join!(self.verdict(base), self.verdict(change), self.upgrade()) {
+        let (before, after, upgrade) = futures::join!(self.verdict(base), self.verdict(change), self.upgrade());
+        self.cache_if_new(&before, &after);
+        self.cache_if_new(&after, &before);
+
+        // A run that fails interrupts the others, so its error comes first.
+        let results = match (before, after, upgrade) {
+            (Ok(before), Ok(after), Ok(upgrade)) => [before.results, after.results, upgrade],
             (Err(problem), ..) | (_, Err(problem), _) | (.., Err(problem)) if !problem.is_interrupt() => return Err(problem),
-            (before, after, upgrade) => [before?, after?, upgrade?],
+            _ => return Err(Problem::interrupted()),
         };
         let replaced = self.replaced(&results[0]).await?;
         Ok(Tried { results: without_unchanged(results, self.set), replaced })
     }
 
-    async fn verdict(&self, version: &Version) -> Result<Results, Problem> {
-        let Some(state) = &self.set.states[version.side] else { return Ok(Results::default()) };
+    fn cache_if_new(&self, own: &Result<VersionVerdict, Problem>, other: &Result<VersionVerdict, Problem>) {
+        let Ok(VersionVerdict { results, new_key: Some(key) }) = own else { return };
+        let nothing = Results::default();
+        self.cache(key, results, other.as_ref().map_or(&nothing, |other| &other.results));
+    }
+
+    /// Timing does not decide the events of a single Redis. Any other bad result must show in the `other` version too.
+    fn cache(&self, key: &str, results: &Results, other: &Results) {
+        let may_race = self.set.states.iter().flatten().any(|state| state.has_guarantees || !state.is_single(None));
+        if !may_race || is_confirmed_by(results, other) {
+            self.runs.cache.add(key.to_owned(), results);
+        }
+    }
+
+    async fn verdict(&self, version: &Version) -> Result<VersionVerdict, Problem> {
+        let Some(state) = &self.set.states[version.side] else { return Ok(VersionVerdict::default()) };
         if self.is_only_upgrade() {
-            return Ok(Results::default());
+            return Ok(VersionVerdict::default());
         }
         let options = self.options_with_events(version);
         let key = self.key(version.side, (&state.name, &state.places), &options);
         if let Some(known) = self.cached(&key) {
             known.scenarios.iter().for_each(|result| (self.on_scenario)(version.side, result.clone()));
-            return Ok(known);
+            return Ok(VersionVerdict { results: known, new_key: None });
         }
 
         let (names, arguments) = if state.form.is_some() {
@@ -128,14 +174,14 @@ impl JobRun<'_> {
                 (self.on_scenario)(version.side, *result);
             }
         };
-        let mut results = self.verify(version, &names, &options, &arguments, self.load(state).await, on_result).await?;
+        let invocation = Invocation { version, names: &names, options: &options, files: &arguments, load: self.load(state).await };
+        let mut results = self.verify(invocation, on_result).await?;
 
         results.scenarios.retain(|scenario| is_of(state, scenario));
         for scenario in &mut results.scenarios {
             scenario.system.clone_from(&state.name);
         }
-        self.runs.cache.add(key, &results);
-        Ok(results)
+        Ok(VersionVerdict { results, new_key: Some(key) })
     }
 
     /// Runs the features of the base in the folder of the change, and with its confinement.
@@ -157,7 +203,9 @@ impl JobRun<'_> {
         let mut options = self.options_with_events(change);
         options.comparison.scenarios = Some(scenarios);
         options.comparison.features.insert(new.name.clone(), features);
-        let results = self.verify(change, std::slice::from_ref(&new.name), &options, &[], self.load(old).await, drop).await?;
+        let names = std::slice::from_ref(&new.name);
+        let invocation = Invocation { version: change, names, options: &options, files: &[], load: self.load(old).await };
+        let results = self.verify(invocation, drop).await?;
 
         let has_replaced = |run: &Results| run.scenarios.iter().any(|result| rules.is_of_replaced(result));
         if has_replaced(before) && !has_replaced(&results) {
@@ -176,7 +224,8 @@ impl JobRun<'_> {
         let running = [old, new].map(|state| state.running.hashes());
         // If the objects stay, the other events try the changed clients. Without those, the upgrade must.
         let is_needed = old.hashes != new.hashes || running[0] != running[1] || self.is_only_upgrade();
-        if !is_asked || old.redis.is_empty() || new.redis.is_empty() || !is_needed {
+        let has_redis_in_both = !old.redis.is_empty() && !new.redis.is_empty();
+        if !(is_asked && is_needed && has_redis_in_both) {
             return Ok(Results::default());
         }
 
@@ -191,11 +240,12 @@ impl JobRun<'_> {
         // The old manifests are rendered already, with their own values.
         let file = tempfile::Builder::new().prefix("base").suffix(".yaml").tempfile_in(version.top.with_file_name(""));
         let file = file.context("there is no temporary file")?.into_temp_path();
-        fs::write(&file, old.running.to_yaml()?).context("the old manifests cannot be written")?;
+        fs::write(&file, old.running.with_annotated_lives().to_yaml()?).context("the old manifests cannot be written")?;
         let from = ["--from".to_owned(), file.display().to_string()];
         let paths: Vec<String> = new.paths.iter().map(|path| version.as_path(path)).collect();
         let load = load_of_events(new, 1).await;
-        let report = self.verify(version, &paths, &options, &[&new.arguments()[..], &from].concat(), load, drop).await?;
+        let files = [&new.arguments()[..], &from].concat();
+        let report = self.verify(Invocation { version, names: &paths, options: &options, files: &files, load }, drop).await?;
 
         let mut report = serde_json::json!(report);
         name_the_base(&mut report, &from[1]);
@@ -203,7 +253,7 @@ impl JobRun<'_> {
         for scenario in &mut results.scenarios {
             scenario.system = self.set.names[1].clone().unwrap_or_default();
         }
-        self.runs.cache.add(key, &results);
+        self.cache(&key, &results, &Results::default());
         Ok(results)
     }
 
@@ -262,15 +312,8 @@ impl JobRun<'_> {
         if self.is_repeat { None } else { VerdictCache::read(key) }
     }
 
-    async fn verify(
-        &self,
-        version: &Version,
-        names: &[String],
-        options: &Options,
-        files: &[String],
-        load: Load,
-        on_result: impl FnMut(Message),
-    ) -> Result<Results, Problem> {
+    async fn verify(&self, invocation: Invocation<'_>, on_result: impl FnMut(Message)) -> Result<Results, Problem> {
+        let Invocation { version, names, options, files, load } = invocation;
         let share = self.runs.budget.take(load.pods).await?;
         if self.stop.is_cancelled() {
             return Err(Problem::interrupted());

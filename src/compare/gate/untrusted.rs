@@ -1,6 +1,6 @@
 //! Keeps a change from running its own programs on this machine: those come from the base.
 
-use super::{configs::keys_in, diff::reads, request::Request, set::Set, version::Version};
+use super::{configs::keys_in, request::Request, set::Set, version::Version};
 use crate::{
     base::trust::{Confinement, REMEDY, Trust},
     config_file::Config,
@@ -10,7 +10,6 @@ use crate::{
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::{
-    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -96,7 +95,7 @@ fn names_only(start: &Value, allowed: &[String]) -> bool {
     }
 }
 
-/// Gives shell steps the base's version of every file that they might run. A file that pods need stays, and then no shell step runs.
+/// Gives shell steps the base's version of every file that they might run. A file that a set requires stays, and then no shell step runs.
 pub(super) fn hold_back_programs(
     [base, change]: &mut [Version; 2],
     changed: &[PathBuf],
@@ -106,9 +105,7 @@ pub(super) fn hold_back_programs(
     if !change.trust.has_scripts() {
         return Ok(());
     }
-    let subjects = sets.iter().flat_map(|set| &set.states[1]).map(|state| &state.rendered.subject);
-    let folders: Vec<PathBuf> = subjects.flat_map(|subject| subject.config.named_folders(&subject.system.name)).collect();
-    let mut outdated = BTreeSet::new();
+    let mut outdated = Vec::new();
     for path in changed {
         let (old, new) = (base.top.join(path), change.top.join(path));
         let is_script = fs::read(&new).is_ok_and(|bytes| bytes.starts_with(b"#!"));
@@ -116,23 +113,35 @@ pub(super) fn hold_back_programs(
         if is_data && !base.trust.is_named(path) {
             continue;
         }
-        if is_data || sets.iter().any(|set| reads(&set.sources, path)) || old.is_dir() || new.is_dir() {
+        let is_required = is_data || sets.iter().any(|set| set.requires(path));
+        if is_required || old.is_dir() || new.is_dir() {
             change.trust.note_altered_program(path);
             continue;
         }
-        changes.remarks.extend(is_script.then(|| format!("shell steps do not get the change to {}; {REMEDY}", path.display())));
-        outdated.extend(folders.iter().filter(|folder| new.starts_with(folder)).filter_map(|folder| change.in_repository(folder)));
-        let restore = || {
-            if old.is_file() { fs::create_dir_all(new.with_file_name("")).and_then(|()| fs::copy(&old, &new).map(drop)) } else { Ok(()) }
-        };
-        remove(&new).and_then(|()| restore()).with_context(|| format!("{} cannot be taken from the base", path.display()))?;
-    }
-    for folder in outdated {
-        // The verdict is not that of the merged files, so the next change must not find it in the cache.
-        for state in sets.iter_mut().flat_map(|set| &mut set.states[1]).filter(|state| state.has_guarantees) {
-            state.places.push_str(" held back");
+
+        if sets.iter().any(|set| set.may_read(path)) {
+            outdated.push(path);
+        } else if is_script {
+            changes.remarks.push(format!("shell steps do not get the change to {}; {REMEDY}", path.display()));
         }
-        changes.leave_out(format!("a step names {}, and gets only the changes to its data files; {REMEDY}", folder.display()));
+        take_from_base(&old, &new).with_context(|| format!("{} cannot be taken from the base", path.display()))?;
+    }
+
+    let Some(first) = outdated.first() else { return Ok(()) };
+    // The verdict is not that of the merged files, so the next change must not find it in the cache.
+    for state in sets.iter_mut().flat_map(|set| &mut set.states[1]).filter(|state| state.has_guarantees) {
+        state.places.push_str(" held back");
+    }
+    let others = if outdated.len() > 1 { format!(" and {} more", outdated.len() - 1) } else { String::new() };
+    changes.leave_out(format!("the scenarios ran with the base's version of {}{others}; {REMEDY}", first.display()));
+    Ok(())
+}
+
+fn take_from_base(old: &Path, new: &Path) -> io::Result<()> {
+    remove(new)?;
+    if old.is_file() {
+        fs::create_dir_all(new.with_file_name(""))?;
+        fs::copy(old, new)?;
     }
     Ok(())
 }

@@ -197,3 +197,29 @@ fn a_compose_file_is_tested_with_its_override() {
         [("compose.yaml", &*without), ("compose.override.yaml", "services:\n  redis:\n    command: redis-server --appendonly yes\n")];
     expect(&between(&before, &[("compose.override.yaml", "")], &[]), 1, LOSES);
 }
+
+const WITH_FIXED_ADDRESSES: &str = "services:
+  north:
+    image: redis:7
+    restart: always
+    command: redis-server --appendonly yes --repl-diskless-sync-delay 0
+    volumes: ['north:/data']
+    networks: {default: {ipv4_address: 172.30.7.21}}
+  south:
+    image: redis:7
+    restart: always
+    command: redis-server --replicaof 172.30.7.21 6379
+    networks: {default: {ipv4_address: 172.30.7.22}}
+volumes: {north: {}}
+networks: {default: {ipam: {config: [{subnet: 172.30.7.0/24}]}}}
+";
+
+#[rstest]
+#[case::another_setting("--replicaof", "--hz 20 --replicaof", "--hz 20")]
+#[case::another_address("172.30.7.22", "172.30.7.23", "service south: ipv4_address is edited")]
+fn a_project_with_fixed_addresses_is_upgraded(#[case] from: &str, #[case] to: &str, #[case] edit: &str) {
+    let shop = history(&[("c/compose.yaml", WITH_FIXED_ADDRESSES)], &[("c/compose.yaml", &WITH_FIXED_ADDRESSES.replace(from, to))]);
+    let output = answer(&mut command(shop.path(), &["--base", "main", "--event", "upgrade"]));
+    expect(&output, 0, "as good as before: upgrade");
+    expect(&output, 0, edit);
+}

@@ -112,6 +112,20 @@ fn all_that_a_scenario_reads_counts(
     gate(system, "", change, flags).is(exit, &[words]);
 }
 
+#[test]
+fn the_env_file_of_an_overlay_is_tested_as_the_change_has_it() {
+    gate("mcp", "", "echo password= >overlays/password/password.env", "mcp --guarantee MCP-S3").is(1, &["worse than before: MCP-S3"]);
+}
+
+#[rstest]
+#[case::beside_it("k8s/mcp/prepare.sh", "", 4, "alters k8s/mcp/prepare.sh")]
+#[case::elsewhere("ops/prepare.sh", "", 4, "alters ops/prepare.sh")]
+#[case::trusted("ops/prepare.sh", "--trust-change", 1, "worse than before: MCP-P14")]
+fn a_script_of_the_runbook_counts(#[case] script: &str, #[case] flags: &str, #[case] exit: i32, #[case] words: &str) {
+    let base = format!("sed -i '/# runbook: restore/a sh {script}' README.md; cd ../..; mkdir ops; echo true >{script}");
+    gate("mcp", &base, &format!("echo false >../../{script}"), &format!("--guarantee MCP-P14 {flags}")).is(exit, &[words]);
+}
+
 #[rstest]
 #[case::its_subject(LATE_ALERT, 4, "no promtool in PATH")]
 #[case::something_else("sed -i s/250m/300m/ base/statefulset.yaml", 0, "not tested, as before: HA-17")]

@@ -159,7 +159,7 @@ fn an_id_selects_its_system(#[case] base: &str, #[case] change: &str, #[case] id
 #[case::a_lowered_red_scenario("feature s/500/1000/", "redis s/900/450/; feature s/1000/450/", 4, "with the scenario of the base")]
 #[case::a_config_file_among_tests("config s,k8s,../k8s,; mkdir tests; mv redis* tests", "redis s/900/450/; echo {} >a.json", 1, "JOB-1")]
 #[case::data_in_a_named_folder(WITH_FOLDER, "echo closed >seeds/a.json", 1, "JOB-2")]
-#[case::a_program_in_a_named_folder(WITH_FOLDER, "echo closed >seeds/b.lua", 0, "a step names seeds, and gets only")]
+#[case::a_program_in_a_named_folder(WITH_FOLDER, "echo closed >seeds/b.lua", 0, "ran with the base's version of seeds/b.lua")]
 #[case::a_system_named_like_its_folder("config s/depot/k8s/", "redis s/yes/no/", 1, "LOSES writes")]
 #[case::a_config_file_in_a_subfolder("mkdir a; mv k8s redis* a", "cd a; redis s/900/450/", 1, "JOB-1")]
 #[case::a_second_config_file("mkdir a; mv k8s redis* a; touch redis-conformance.yaml", "cd a; redis s/900/450/", 4, "--config a/redis-")]

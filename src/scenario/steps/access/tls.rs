@@ -9,7 +9,7 @@ use crate::{
             Failure, Step, World,
             redis::settings,
             runbook,
-            runbook::the_runbook_is_carried_out,
+            runbook::{CERTIFICATE_PROCEDURE, the_runbook_is_carried_out},
             stage::{
                 Stage,
                 invented::supply,
@@ -58,7 +58,7 @@ declare!(redis_has_a_certificate: RunsRunbook);
 /// Runs the runbook's `tls-certificates`. Without one, generates a self-signed certificate in the Secret `redis-tls`.
 #[given("Redis has a certificate")]
 async fn redis_has_a_certificate(world: &mut World) -> Step {
-    match the_runbook_is_carried_out(world, "tls-certificates".into()).await {
+    match the_runbook_is_carried_out(world, CERTIFICATE_PROCEDURE.into()).await {
         Err(failure) if failure.cause().is_some_and(|cause| cause.absent) => {}
         done => return done,
     }

@@ -33,6 +33,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The block that makes the certificates.
+pub(crate) const CERTIFICATE_PROCEDURE: &str = "tls-certificates";
 /// The longest that one block may take: the time-outs that its own commands name stay below it.
 const LIMIT: Duration = Duration::from_secs(300);
 /// So much of its last line of output is in the message of a block that fails.
