@@ -90,7 +90,7 @@ impl Gate {
         // An error gets its reports too, or an older green comment would stay.
         compared.changes.error = done.as_ref().err().map(|problem| Ending { exit: problem.exit, reason: format!("{:#}", problem.error) });
         let is_interrupted = done.as_ref().is_err_and(|problem| problem.exit == Exit::Interrupted);
-        let has_results = done.is_ok() || is_interrupted;
+        let has_results = done.is_ok() || is_interrupted || compared.changes.has_regression();
         if let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format && (has_results || format.name != "text")) {
             print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
         }
