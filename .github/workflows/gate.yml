@@ -51,7 +51,7 @@ jobs:
         env:
           BASE: ${{ github.base_ref && format('origin/{0}', github.base_ref) || github.event.before }}
         run: |
-          ~/redis-conformance-program/bin/redis-conformance gate --fail-fast --base "$BASE" --config ci/gate.yaml mcp agentsmith aikernel \
+          ~/redis-conformance-program/bin/redis-conformance gate --fail-fast --base "$BASE" --config ci/gate.yaml mcp agentsmith aikernel k8s \
             --report "markdown=$GITHUB_STEP_SUMMARY" --report github=/dev/stdout
       - id: learned
         if: ${{ !cancelled() && github.event_name == 'push' }}

@@ -131,6 +131,11 @@ fn is_worse(report: &Value, guarantee: &str) -> bool {
     report["changes"].as_array().expect("changes").iter().any(|change| change["subject"] == guarantee && change["turn"] == "worse")
 }
 
+fn is_not_run(report: &Value, guarantee: &str) -> bool {
+    let guarantees = report["not_run"].as_array().into_iter().flatten().filter_map(|system| system["guarantees"].as_array());
+    guarantees.flatten().any(|id| id == guarantee)
+}
+
 #[rstest]
 #[case::mcp("mcp", "MCP-")]
 #[case::agentsmith("agentsmith", "BUS-")]
@@ -152,7 +157,14 @@ async fn the_gate_blocks_each_mutant(#[case] system: &'static str, #[case] prefi
         if report["exit"]["code"] != 1 || !is_worse(&report, mutant.guarantee) {
             missed.push(format!("{}: {}", mutant.name, report["changes"]));
         }
-        if sample.contains(&index) && repository.gate(mutant.name, &["--fail-fast"])["exit"]["code"] != 1 {
+        if !sample.contains(&index) {
+            continue;
+        }
+
+        // Another guarantee may end the run first.
+        let report = repository.gate(mutant.name, &["--fail-fast"]);
+        let is_named = is_worse(&report, mutant.guarantee) || is_not_run(&report, mutant.guarantee);
+        if report["exit"]["code"] != 1 || !is_named {
             missed.push(format!("{}, with --fail-fast", mutant.name));
         }
     }
