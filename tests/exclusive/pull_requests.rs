@@ -113,6 +113,8 @@ fn write_rendered(folder: &Path, set: &ManifestSet) {
 }
 
 /// The first mutant of each guarantee that changes a file other than the runbook. `GUARANTEES=A-1,A-2` chooses some.
+///
+/// A mutant that gives only a warning must not be the first, because `verify` passes it too.
 fn first_mutants(prefix: &str, kustomizations: &[(PathBuf, ManifestSet)]) -> Vec<&'static Mutant> {
     let changes_a_file = |mutant: &&Mutant| match mutant.change {
         Change::Objects(change) => kustomizations.iter().any(|(_, set)| change(&mut set.clone())),

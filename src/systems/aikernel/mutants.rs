@@ -116,11 +116,28 @@ pub(super) const MUTANTS: &[Mutant] = &[
         killer: Killer { step: "the pod leaves the Service within", message: "still among the ready endpoints" },
     },
     Mutant {
+        name: "replicas-count-for-a-minute",
+        guarantee: "HA-9",
+        what: "min-replicas-max-lag 60 and repl-timeout 60",
+        change: Change::Objects(|all| {
+            file(all, "redis-config", "redis.conf", "min-replicas-max-lag 3", "min-replicas-max-lag 60")
+                && file(all, "redis-config", "redis.conf", "repl-timeout 15", "repl-timeout 60")
+        }),
+        killer: Killer { step: "at the same time for at most 12 seconds", message: "both took writes for" },
+    },
+    Mutant {
         name: "lag-of-a-minute",
         guarantee: "HA-9",
         what: "min-replicas-max-lag 60",
         change: Change::Objects(|all| file(all, "redis-config", "redis.conf", "min-replicas-max-lag 3", "min-replicas-max-lag 60")),
         killer: Killer { step: "two masters accepted writes at the same time", message: "both took writes for" },
+    },
+    Mutant {
+        name: "no-anti-affinity",
+        guarantee: "HA-10",
+        what: "there is no anti-affinity",
+        change: Change::Objects(|all| remove(object(all, "StatefulSet", "redis"), "/spec/template/spec/affinity")),
+        killer: Killer { step: "the manifests ask to spread the Redis pods", message: "no anti-affinity rule selects" },
     },
     Mutant {
         name: "apart-if-possible",
