@@ -53,7 +53,7 @@ pub(crate) use predicted::{PREDICTED_FORMATS, Predicted, predictions};
 pub use progress::{Progress, Screen, show};
 pub(crate) use pulls::size;
 pub use recording::Recording;
-pub(crate) use remarks::{NOT_STARTED, workers_not_run};
+pub(crate) use remarks::{NOT_RESTARTED, NOT_STARTED, workers_not_run};
 pub(crate) use saved::save_whole_report;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -23,6 +23,9 @@ const SUBSTITUTES: [&str; 11] = [
 ];
 const MOST: usize = 8;
 
+/// Ends the remark on members of a set that have no run of their own. No table shows them, so it is never left out.
+pub(crate) const NOT_RESTARTED: &str = "the others are never restarted alone";
+
 /// Stands between a container and the reason why it is not started.
 pub(crate) const NOT_STARTED: &str = ", is not started: ";
 /// So many such containers have a remark of their own.
@@ -48,8 +51,14 @@ pub(super) fn condensed(remarks: Vec<String>) -> Vec<String> {
 
 /// The remarks that are shown, and a line that counts the others.
 pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
-    let is_shown = |remark: &&String| verbose || SUBSTITUTES.iter().any(|words| remark.contains(words));
-    let mut shown: Vec<String> = remarks.iter().filter(is_shown).take(if verbose { usize::MAX } else { MOST }).cloned().collect();
+    let mut shown: Vec<String> = Vec::new();
+    for remark in remarks {
+        let fits = shown.len() < MOST && SUBSTITUTES.iter().any(|words| remark.contains(words));
+        if verbose || fits || remark.contains(NOT_RESTARTED) {
+            shown.push(remark.clone());
+        }
+    }
+
     let (others, what) = (remarks.len() - shown.len(), if shown.is_empty() { "remark" } else { "more remark" });
     shown.extend((others > 0).then(|| format!("{}; -v shows {}", plural(others, what), if others == 1 { "it" } else { "them" })));
     shown
@@ -63,5 +72,15 @@ mod tests {
     fn many_containers_that_are_not_started_are_counted() {
         let remarks = condensed((0..32).map(|number| format!("Pod a/b, container c{number}{NOT_STARTED}no image")).collect());
         assert_eq!(remarks[2..], ["30 more containers are not started; -v names them"]);
+    }
+
+    #[test]
+    fn members_without_a_run_are_named_after_many_other_remarks() {
+        let mut remarks: Vec<String> = (0..=MOST).map(|number| format!("Secret default/s{number} is in no file")).collect();
+        let members = format!("StatefulSet default/a is tested in the place of b; {NOT_RESTARTED}");
+        remarks.push(members.clone());
+
+        let shown = short(&remarks, false);
+        assert_eq!(shown[MOST..], [members.as_str(), "1 more remark; -v shows it"]);
     }
 }

@@ -6,6 +6,7 @@ use crate::{
         applications::{Connection, Usage},
         roles::{ContainerId, Redis, Volume},
     },
+    report::NOT_RESTARTED,
     survival::{Event, events::Needs},
 };
 
@@ -79,9 +80,7 @@ impl Sets {
         }
         let subject = index.get(&own.workload)?.subject();
         let others = others.join(", ");
-        Some(format!(
-            "{subject} is tested in the place of {others}: they are one set, and configured alike; the others are never restarted alone"
-        ))
+        Some(format!("{subject} is tested in the place of {others}: they are one set, and configured alike; {NOT_RESTARTED}"))
     }
 
     /// Whether the event runs at the Redis with this index.
