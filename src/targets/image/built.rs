@@ -15,6 +15,10 @@ pub(super) fn why_missing(image: &BuiltImage) -> String {
     if is_without_registries() {
         return format!("Docker is not asked for the image {}; unset {WITHOUT} and {}", image.name(), image.remedy());
     }
+    not_in_docker(image)
+}
+
+pub(super) fn not_in_docker(image: &BuiltImage) -> String {
     format!("Docker has no image {}; {}", image.name(), image.remedy())
 }
 

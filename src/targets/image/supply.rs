@@ -146,6 +146,10 @@ impl Supplier {
 
     /// Gives Docker an image that it lacks. The error is the reason why not.
     pub(in crate::targets) async fn give_to_docker(&self, image: &str) -> Result<(), String> {
+        // A registry may have a stranger's image of that name, so none is asked.
+        if let Some(built) = crate::manifest::compose::BuiltImage::of(image) {
+            return Err(super::built::not_in_docker(&built));
+        }
         if let Some(refusal) = self.refusal_of_digest(image) {
             return Err(refusal);
         }
@@ -236,6 +240,7 @@ mod tests {
     #[rstest]
     #[case::a_tag("127.0.0.1:1/redis:7".to_owned(), "no registry may be asked")]
     #[case::a_digest(format!("127.0.0.1:1/redis@sha256:{:064}", 0), "name it by its tag")]
+    #[case::a_build_of_compose("compose-build:shop.web".to_owned(), "Docker has no image shop-web; run `docker compose build web`")]
     #[tokio::test]
     async fn docker_pulls_nothing_for_a_cluster_that_is_offline(#[case] image: String, #[case] expected: &str) {
         let supplier = Supplier { registries: Registries { offline: true, ..Registries::default() }, ..Supplier::without_settings() };

@@ -3,6 +3,7 @@
 use super::{
     cluster::GONE,
     error::{broken, refused},
+    images::built_image,
     kinds::Kind,
     names::RUN_LABEL,
     our_pod::pods_can_be_made,
@@ -14,7 +15,7 @@ use crate::{
         assumption::{self, Assumption},
         wait::{Look, Until},
     },
-    manifest::{Container, Object, Place, Workload, compose::BuiltImage, json},
+    manifest::{Container, Object, Place, Workload, json},
     targets::{Applied, Capability, Fixture, Target as _, TargetError, Unsupported, WithoutProgram, image::Programs},
 };
 use futures::future::{join, join_all, try_join_all};
@@ -215,12 +216,7 @@ impl Scenario {
         let judged = try_join_all(containers.iter().map(|container| async move {
             let image = container.json["image"].as_str().unwrap_or_default();
             let policy = container.json["imagePullPolicy"].as_str().unwrap_or_default();
-            let there = match built_image(image, &self.cluster.programs) {
-                Some(built) => {
-                    self.cluster.has_image(&built.name(), policy).await?.map_err(|reason| format!("{reason}; {}", built.remedy()))
-                }
-                None => self.cluster.has_image(image, policy).await?,
-            };
+            let there = self.cluster.has_image(image, policy).await?;
             Ok::<_, TargetError>((container, image, there))
         }))
         .await?;
@@ -248,11 +244,6 @@ impl Scenario {
 
 fn ignored(object: &Object, why: impl std::fmt::Display) -> Assumption {
     Assumption::harmless(assumption::Kind::Ignored, object.subject(), format!("{} at {}: {why}", object.key(), object.place))
-}
-
-/// `None` if a program of the config file stands in for it.
-fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage> {
-    BuiltImage::of(image).filter(|_| programs.image(image).is_err())
 }
 
 /// Gives the images that Compose has built the names that they have in Docker.

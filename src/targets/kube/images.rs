@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     base::wait::Look,
-    manifest::{ImageRef, Object, Place},
+    manifest::{ImageRef, Object, Place, compose::BuiltImage},
     targets::{
         Applied, Capability, TargetError, Unsupported,
         image::{Programs, is_without_registries},
@@ -39,7 +39,11 @@ impl Cluster {
 
     async fn find_image(&self, image: &str, policy: &str) -> Result<Result<Option<&'static str>, String>, TargetError> {
         if self.given.nodes.is_none() {
-            return Ok(self.try_image(image, policy).await?.map(|()| None));
+            let tried = match built_image(image, &self.programs) {
+                Some(built) => self.try_image(&built.name(), policy).await?.map_err(|reason| format!("{reason}; {}", built.remedy())),
+                None => self.try_image(image, policy).await?,
+            };
+            return Ok(tried.map(|()| None));
         }
         // A published image is pulled first.
         let stand_in = self.programs.image(image).ok().filter(|_| !Programs::is_published(image));
@@ -111,6 +115,11 @@ impl Cluster {
         pod.end().await;
         found
     }
+}
+
+/// What Compose has built; `None` for another image, or if a program of the config file stands in for it.
+pub(super) fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage> {
+    BuiltImage::of(image).filter(|_| programs.image(image).is_err())
 }
 
 /// The first image of a pod whose registry the node does not reach. An operator or a procedure may name one that the run did not import.

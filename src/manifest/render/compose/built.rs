@@ -51,6 +51,12 @@ impl BuiltImage {
         format!("{}-{}", self.project, self.service).to_lowercase()
     }
 
+    /// The name in Docker of any image.
+    #[cfg(feature = "kube")]
+    pub(crate) fn name_of(reference: &str) -> String {
+        Self::of(reference).map_or_else(|| reference.to_owned(), |built| built.name())
+    }
+
     /// The keys by which `images:` in the config file can name it.
     pub(crate) fn config_keys(&self) -> [String; 4] {
         [self.service.clone(), self.name(), self.reference(), ANY_SERVICE.to_owned()]

@@ -7,7 +7,7 @@ use crate::{
         host::{Check, Host, ThisHost, docker::NODE_IMAGE},
         wait::pause,
     },
-    manifest::ImageRef,
+    manifest::{ImageRef, compose::BuiltImage},
     targets::{
         FEW_WORKERS,
         image::{
@@ -325,7 +325,7 @@ impl Made {
 
     /// Sees to it that this machine's Docker has an image, and gives its id. The inner error says why it cannot be pulled.
     async fn in_docker(&self, image: &str) -> anyhow::Result<Result<String, String>> {
-        let inspect = ["image", "inspect", "--format", "{{.ID}}", image];
+        let inspect = ["image", "inspect", "--format", "{{.ID}}", &BuiltImage::name_of(image)];
         // After any other error, a pull could replace the user's build.
         match self.docker.run(&inspect, TIMEOUT).await {
             Err(error) if Docker::lacks_image(&error.to_string()) => {}
@@ -382,7 +382,8 @@ impl Source for Made {
         } else if let Some(stand_in) = stand_in {
             return self.load_stand_in(image, stand_in).await.map(Ok);
         }
-        let reference = ImageRef::parse(image);
+        let name = BuiltImage::name_of(image);
+        let reference = ImageRef::parse(&name);
         // An archive cannot carry a digest as its name, so the nodes pull it.
         if reference.digest.is_some() {
             return Ok(self.supplier.refusal_of_digest(image).map_or(Ok(()), Err));
@@ -393,12 +394,12 @@ impl Source for Made {
         };
         let platform = self.docker.run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], TIMEOUT).await?;
         // The nodes get one platform, which has an id of its own. A Docker that lacks the flag saves all.
-        let inspect = ["image", "inspect", "--platform", platform.trim(), "--format", "{{.ID}}", image];
+        let inspect = ["image", "inspect", "--platform", platform.trim(), "--format", "{{.ID}}", name.as_str()];
         let id = self.docker.run(&inspect, TIMEOUT).await.unwrap_or(id);
         if !self.has(&reference.full(), id.trim()).await {
             let folder = tempfile::tempdir()?;
             let archive = folder.path().join("image.tar").display().to_string();
-            self.save(image, platform.trim(), &archive).await?;
+            self.save(&name, platform.trim(), &archive).await?;
             self.import(&archive).await?;
         }
         Ok(Ok(()))
