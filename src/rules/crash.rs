@@ -8,7 +8,8 @@ use crate::{
     base::assumption::{Assumption, Kind},
     manifest::{
         Index, Maker, ManifestSet, Object, Place, Reference, Roles, Workload,
-        json::{every_text, text},
+        compose::prepares_volume,
+        json::{every_text, list, text},
         roles::{Config, Server, Setting},
     },
     survival::wordings::{Logged, refused_lines},
@@ -36,6 +37,8 @@ pub(crate) enum Diagnosis {
     Exits { cause: Cause, place: Place },
     /// The stand-in for its image lacks something.
     StandIn { lack: Lack, place: Place },
+    /// Our own init container of a Compose service needs a tool that the image lacks.
+    NoTools { image: String, place: Place },
     /// Our own runtime failed.
     Runtime(String),
 }
@@ -58,8 +61,22 @@ impl FailedPod<'_> {
         if let Some(lack) = StandIn::applied(self.applied, &image).and_then(|stand_in| stand_in.lacks_to_start(error, &self.log)) {
             return Diagnosis::StandIn { lack, place };
         }
+        if self.is_ours(container) && self.misses_a_program() {
+            return Diagnosis::NoTools { image, place };
+        }
         let place = server.and_then(|server| place_of_directive(&server.config, &self.log)).unwrap_or(place);
         Diagnosis::Exits { cause, place }
+    }
+
+    /// Whether the files do not have this container: it prepares a volume of a Compose service.
+    fn is_ours(&self, container: &str) -> bool {
+        let pod = &self.workload.json["spec"]["template"];
+        list(pod, "/spec/initContainers").iter().any(|init| init["name"] == container && prepares_volume(pod, init))
+    }
+
+    /// Container runtimes and shells say it in the same words.
+    fn misses_a_program(&self) -> bool {
+        self.log.iter().chain([&self.obstacle.words]).any(|line| line.contains("not found"))
     }
 
     /// What does not start. An init container keeps the first server of its pod from starting.
@@ -195,6 +212,31 @@ spec:
         let roles = Roles::of(&set);
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
         assert_eq!(place_of_directive(&roles.redis[0].server.config, &words).map(|place| place.line), line);
+    }
+
+    #[rstest::rstest]
+    #[case::no_shell("new-volume", r#"exec: "sh": executable file not found in $PATH"#, "", true)]
+    #[case::no_tool("new-volume", "Error with exit code 1", "sh: stat: not found", true)]
+    #[case::the_command_of_the_service("redis", r#"exec: "redis-server": executable file not found in $PATH"#, "", false)]
+    #[tokio::test]
+    async fn a_compose_file_is_not_blamed_for_the_tools_of_our_init_container(
+        #[case] container: &str,
+        #[case] error: &str,
+        #[case] log: &str,
+        #[case] is_ours: bool,
+    ) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("compose.yaml");
+        let compose = "services:\n  redis:\n    image: redis:7\n    user: '999'\n    volumes: ['data:/data']\nvolumes:\n  data:\n";
+        std::fs::write(&file, compose).expect("written");
+        let set = ManifestSet::load(&file).await.expect("a set");
+        let roles = Roles::of(&set);
+        let workload = set.get(&roles.redis[0].server.id.workload).expect("the service");
+
+        let obstacle = Obstacle { words: error.to_owned(), missing: false, ending: Some(container.to_owned()) };
+        let applied = Applied::default();
+        let failed = FailedPod { workload, roles: &roles, applied: &applied, obstacle: &obstacle, log: end_of(log) };
+        assert_eq!(matches!(failed.diagnose(), Diagnosis::NoTools { .. }), is_ours);
     }
 
     #[test]

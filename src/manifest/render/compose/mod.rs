@@ -84,9 +84,9 @@ use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
-pub(crate) use storage::{CONTAINER_LAYER, has_owner_of_image, keep_anonymous_volumes, with_image_volumes};
 #[cfg(target_os = "linux")]
-pub(crate) use storage::{directory_of_image, prepares_volume};
+pub(crate) use storage::directory_of_image;
+pub(crate) use storage::{CONTAINER_LAYER, has_owner_of_image, keep_anonymous_volumes, prepares_volume, with_image_volumes};
 pub(crate) use volume_names::with_claim_names_of;
 pub(crate) use words::in_compose_words;
 

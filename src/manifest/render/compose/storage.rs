@@ -121,8 +121,7 @@ pub(crate) fn has_owner_of_image(service: &Object) -> bool {
     service.is_of_compose() && list(&service.json, &format!("{POD}/initContainers")).iter().any(|init| init["name"] == NEW_VOLUME)
 }
 
-/// Whether this container of a pod is one of ours, which prepares a volume. Docker needs no tool of the image for that.
-#[cfg(target_os = "linux")]
+/// Whether this container of a pod or a pod template is one of ours, which prepares a volume. Docker needs no tool of the image for that.
 pub(crate) fn prepares_volume(pod: &Value, container: &Value) -> bool {
     let name = text(container, "/name");
     let is_init = list(pod, "/spec/initContainers").contains(container);

@@ -1,7 +1,10 @@
 //! Watches containers while they start, and turns the diagnosis of one that does not into the failure of a step.
 
 use crate::{
-    base::wait::{Look, Until, watched},
+    base::{
+        assumption::{Assumption, Kind},
+        wait::{Look, Until, watched},
+    },
     manifest::{Object, ObjectKey, Place, Roles, Workload},
     rules::{
         Lack, StandIn,
@@ -104,6 +107,7 @@ impl Stage {
         match failed.diagnose() {
             Diagnosis::Runtime(text) => Failure::broken(text),
             Diagnosis::StandIn { lack, place } => needs_image(lack, &place),
+            Diagnosis::NoTools { image, place } => needs_tools(&image, &place),
             // A complete set has stand-ins for what it needs from outside, so there a missing object is a mistake.
             Diagnosis::NotCreated { cause, place } if obstacle.missing && !self.is_complete => {
                 let text = format!("{}, at {place}; add what is missing to the manifests", cause.text);
@@ -144,6 +148,13 @@ impl Stage {
 
 fn needs_image(lack: Lack, place: &Place) -> Failure {
     Failure::unsupported(Capability::Program(lack.record.subject.clone()), lack.at(place)).held_against(Some(lack.record))
+}
+
+fn needs_tools(image: &str, place: &Place) -> Failure {
+    let text = format!("{image} lacks the shell or the tools with which a cluster prepares the volume at {place}");
+    let reason = format!("{text}; use the target local or docker");
+    let record = Assumption::hindering(Kind::StandIn, image, text);
+    Failure::unsupported(Capability::Program(image.to_owned()), reason).held_against(Some(record))
 }
 
 /// The running containers whose script may hold up a server.
