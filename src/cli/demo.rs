@@ -173,6 +173,7 @@ impl Demo {
         let page = written.as_ref().map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();
         let mut remarks = vec![format!("This was {}.", run.platform())];
         remarks.extend(session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))));
+        remarks.extend(session.failed_pulls());
         remarks.extend(of_selection);
         remarks.push(format!("{}.\n{page}", first_large(&run.exit().reason)));
         session.emit(Event::Remark(remarks.join("\n")));

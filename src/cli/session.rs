@@ -293,7 +293,14 @@ impl Session {
             .chain(same)
             .chain(remarks.iter().cloned())
             .map(|remark| self.runner.store.redactor().text(&remark))
+            .chain(self.failed_pulls())
             .collect()
+    }
+
+    /// A remark for each stand-in that ran because a pull failed, also if a step started it beside the manifests.
+    pub(super) fn failed_pulls(&self) -> Vec<String> {
+        let replacements = self.provider().replacements();
+        replacements.iter().filter(|one| one.pull_failed).map(|one| self.redactor().text(&one.remark)).collect()
     }
 
     /// Gives the remarks of the run so far, on any thread.

@@ -348,6 +348,17 @@ fn a_stand_in_replaces_an_image_only_during_an_outage(#[case] port: u16, #[case]
     assert!(output.status.code() == Some(code) && report.contains(expected), "{report}");
 }
 
+#[rstest]
+fn the_stand_in_for_a_backend_is_named_beside_that_for_redis(#[values("verify", "demo")] command: &str) {
+    let folder = tempfile::tempdir().expect("a folder");
+    fs::write(folder.path().join("redis-conformance.yaml"), "registries: {offline: true}").expect("written");
+    let (code, report, told) = run(folder.path(), &[command, "mcp", "--guarantee", "MCP-S1"]);
+    assert_eq!(code, Some(0), "{report}{told}");
+    for stand_in in ["redis:7-alpine: Redis ", "postgres:15-alpine: a program of this machine runs in its place"] {
+        assert_eq!(report.matches(stand_in).count(), 1, "{report}");
+    }
+}
+
 #[test]
 fn images_are_pulled_listed_and_removed() {
     let registry = registry();
