@@ -4,7 +4,7 @@ use super::{Charts, Selection};
 use crate::{
     base::trust::Trust,
     config_file::Config,
-    manifest::{ManifestError, ManifestSet, Workload, inventory::OnBuildError},
+    manifest::{ManifestError, ManifestSet, Roles, Workload, inventory::OnBuildError},
     plan::spec::Property,
     scenario::{
         case::{Case, Subject, Variant},
@@ -86,9 +86,12 @@ impl NeededImages {
             let is_rare = case.is_generic() && case.tagged_event().is_none() && !case.runs_applications();
             for set in sets {
                 let objects = case.deployed(set).await;
+                let roles = Roles::of(set);
                 for container in objects.iter().filter_map(Workload::of).flat_map(|workload| workload.containers()) {
                     let Some(image) = container.json["image"].as_str() else { continue };
-                    if is_rare {
+                    let workload = container.workload.object.key();
+                    let is_server = roles.servers().any(|server| server.id.workload == workload && server.id.name == container.name());
+                    if is_rare && !is_server {
                         self.rarely_needed.insert(image.to_owned());
                     } else {
                         self.images.entry(image.to_owned()).or_insert_with(|| pull_policy(container.json));
@@ -111,4 +114,21 @@ async fn sets_of(subject: &Subject) -> Result<Vec<Arc<ManifestSet>>, Arc<Manifes
         }
     }
     Ok(sets)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_guarantee_without_an_event_needs_the_image_of_redis() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("compose.yaml");
+        std::fs::write(&file, "services:\n  redis:\n    image: redis:7\n").expect("written");
+        let config = Config::default().with_built_ins(crate::systems::BUILT_INS).expect("no system lacks its features");
+
+        let all = Selection::of_name(file.to_str().expect("a path in UTF-8"), Trust::inherited());
+        let needed = Selection { guarantees: vec!["GEN-16".into()], ..all }.images(&config).await.expect("the manifests are read");
+        assert_eq!(Vec::from_iter(needed.images.keys()), ["redis:7"]);
+    }
 }
