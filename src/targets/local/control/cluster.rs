@@ -22,7 +22,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, atomic::AtomicBool},
 };
 use tokio::{sync, sync::RwLock};
 
@@ -45,6 +45,8 @@ pub(super) struct Cluster {
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
     /// The orders that no kubelet has carried out to their end.
     pub(super) orders: sync::watch::Sender<BTreeMap<ContainerRef, Order>>,
+    /// The first failure of a kubelet to carry out an order. The scenario then proves nothing.
+    pub(super) failed_order: OnceLock<String>,
     /// What the network drops by policies; held while it learns of a change.
     isolations: sync::Mutex<Vec<Isolation>>,
 }
@@ -81,6 +83,7 @@ impl Cluster {
             skip: Mutex::default(),
             skipped_until: Mutex::default(),
             orders: sync::watch::Sender::default(),
+            failed_order: OnceLock::new(),
             programs: Mutex::new(options.programs.clone()),
             options,
         };

@@ -85,6 +85,9 @@ impl Target for LocalTarget {
     }
 
     async fn limit_hit(&self) -> Option<Unsupported> {
+        if let Some(reason) = self.cluster.failed_order.get().cloned() {
+            return Some(Unsupported { capability: Capability::Field("the life of a Compose container".into()), reason });
+        }
         users::refused(self).await
     }
 

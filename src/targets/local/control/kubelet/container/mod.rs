@@ -135,7 +135,7 @@ impl Worker {
         let is_recreated = self.order_for(name) == Some(Order::Recreate);
         self.cluster.orders.send_if_modified(|all| all.remove(&container).is_some());
         if is_recreated && let Err(error) = self.remove_own_files().await {
-            tracing::error!(%error, pod = %self.key, "a recreated container keeps its files");
+            self.cluster.failed_order.get_or_init(|| format!("the files of {} were not removed: {error}", self.key));
         }
         true
     }
@@ -143,7 +143,7 @@ impl Worker {
     async fn set_reachable(&self, is_reachable: bool) {
         let Some(sandbox) = self.sandbox.get() else { return };
         if let Err(error) = sandbox.set_reachable(is_reachable).await {
-            tracing::error!(%error, pod = %self.key, is_reachable, "the route to a container was not changed");
+            self.cluster.failed_order.get_or_init(|| format!("the route to {} was not changed: {error}", self.key));
         }
     }
 
