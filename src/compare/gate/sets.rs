@@ -88,6 +88,7 @@ pub(super) async fn sets(
     provides::compare(&mut sets, &mut sides, &diff);
     for set in &sets {
         gaps::compare(&set.name, &set.gaps, &sides, changes);
+        unread::report_builds(set, &sides, &diff, changes);
         if set.rules.is_none() {
             changes.undecided.extend(unseen(set, &sets, &sides, &diff));
         }

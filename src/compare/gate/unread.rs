@@ -1,12 +1,14 @@
 //! Names the edited files that define a Redis and that no deployment reads, such as those of Terraform. It never lets a change pass.
 
-use super::{diff::Diff, gaps::Gap, set::Set, side::Side};
+use super::{diff::Diff, gaps::Gap, set::Set, side::Side, state::State};
 use crate::{
     manifest::{
-        Concern,
+        Concern, compose,
         inventory::{Kind, is_foreign},
         relative,
     },
+    scenario::{case::Case, steps::needs_applications},
+    targets::image::Programs,
     verdicts::change::Changes,
 };
 use std::{
@@ -14,6 +16,9 @@ use std::{
     fs,
     path::{Path, PathBuf},
 };
+
+/// Extensions of the files in a build context that are seldom part of the program.
+const NO_CODE: [&str; 4] = ["md", "feature", "yaml", "yml"];
 
 /// The inputs of these sets and of the releases that rendering has shown.
 pub(super) fn read_files(sides: &mut [Side<'_>; 2], sets: &[Set]) -> BTreeSet<PathBuf> {
@@ -71,4 +76,43 @@ fn definitions(side: &Side<'_>, file: &Path) -> BTreeSet<String> {
         parts.extend(text.lines().filter(is_used).map(str::to_owned));
     }
     parts
+}
+
+/// Names the edited sources of built Compose services. Both versions run the one image that Docker has.
+///
+/// An edited Dockerfile leaves the change undecided. Other sources get a warning, because nearly every change edits one.
+pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, changes: &mut Changes) {
+    let [Some(_), Some(state)] = &set.states else { return };
+    let version = &*sides[1].version;
+    for service in &state.rendered.set.objects {
+        let Some((context, dockerfile)) = service.build_sources() else { continue };
+        let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
+        // The sources of a Redis are compared by this annotation.
+        let is_redis = service.json["metadata"]["annotations"][compose::BUILD].is_string();
+        if is_redis || Programs::is_configured(&sides[1].config.images, image) || !uses_applications(state) {
+            continue;
+        }
+
+        let edited_dockerfile = version.in_repository(dockerfile).filter(|file| diff.edits(file));
+        let context = version.in_repository(context);
+        let edited_code = context.and_then(|context| diff.edited.iter().find(|file| file.starts_with(&context) && is_code(file)));
+        let Some(file) = edited_dockerfile.as_ref().or(edited_code) else { continue };
+
+        let file = relative(&version.folder, &version.top.join(file));
+        let reason = format!(
+            "the change to {} was not tested, because both versions of {} get the same image; run `docker compose build`, then `verify`",
+            file.display(),
+            service.subject()
+        );
+        Gap::of_file(file, reason).report(&set.name, edited_dockerfile.is_some(), sides.each_ref().map(|side| &side.config), changes);
+    }
+}
+
+fn uses_applications(state: &State) -> bool {
+    let uses_one = |case: &Case| case.runs_applications() || case.scenario.steps.iter().any(needs_applications);
+    state.rendered.subject.runs_applications() || state.cases().iter().any(uses_one)
+}
+
+fn is_code(file: &Path) -> bool {
+    !file.extension().is_some_and(|extension| NO_CODE.iter().any(|other| extension == *other))
 }

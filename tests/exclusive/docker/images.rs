@@ -226,4 +226,5 @@ services:
     let _named = Built("conformance-shop-web".into());
     let (code, output) = verify();
     assert!(code == Some(0) && output.contains("with the image's own /app"), "{output}");
+    assert!(output.split_whitespace().collect::<Vec<_>>().join(" ").contains("with conformance-shop-web as last built"), "{output}");
 }

@@ -123,3 +123,19 @@ fn one_document_needs_no_brackets() {
     repository.write(&[("redis-conformance.yaml", &CONFIG.replace("MANIFESTS", "compose.yaml, documents: shop.md"))]);
     repository.run("list").passes();
 }
+
+#[rstest]
+#[case::its_dockerfile("web/Dockerfile", 4, true)]
+#[case::its_code("web/main.py", 0, true)]
+#[case::another_folder("tools/main.py", 0, false)]
+fn gate_names_a_change_to_the_sources_of_a_built_service(#[case] file: &str, #[case] code: i32, #[case] is_named: bool) {
+    let steps = r#"Then the log of the workload "web" contains "connected" within 5 seconds"#;
+    let repository = compose_shop("  web: {build: web}\n", "", steps, &[("web/Dockerfile", "FROM scratch\n")]);
+    repository.commit();
+    repository.write(&[(file, "FROM busybox\n")]);
+    repository.commit();
+
+    let answer = repository.run("gate --base HEAD~1 --format json");
+    answer.is(code, &[]);
+    assert_eq!(answer.output.contains("both versions of service web get the same image"), is_named, "{}", answer.output);
+}

@@ -17,6 +17,8 @@ const CONTAINER_NAME: &str = "/compose-container/";
 /// Followed by `TARGET:SOURCE`.
 const BINDS: &str = "/compose-binds/";
 const FILES: &str = "/compose-files/";
+const CONTEXT: &str = "/compose-context/";
+const DOCKERFILE: &str = "/compose-dockerfile/";
 
 pub(super) fn record(set: &mut ManifestSet, project: &str, folder: &Path, files: &[PathBuf], services: &Value) {
     for service in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
@@ -27,6 +29,12 @@ pub(super) fn record(set: &mut ManifestSet, project: &str, folder: &Path, files:
         for bind in list(&services[service.service_name()], "/volumes").iter().filter(|volume| volume["type"] == "bind") {
             let source = normal(&folder.join(text(bind, "/source")));
             service.places.insert(format!("{BINDS}{}:{}", text(bind, "/target"), source.display()), service.place.clone());
+        }
+        if let Some(build) = services[service.service_name()].get("build").filter(|build| !build.is_null()) {
+            let context = normal(&folder.join(text(build, "/context")));
+            let dockerfile = normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
+            service.places.insert(format!("{CONTEXT}{}", context.display()), service.place.clone());
+            service.places.insert(format!("{DOCKERFILE}{}", dockerfile.display()), service.place.clone());
         }
         for file in files.iter().filter_map(|file| file.file_name()) {
             service.places.insert(format!("{FILES}{}", file.display()), service.place.clone());
@@ -72,6 +80,11 @@ impl Object {
     /// Whether a Compose service binds a file or folder of the host.
     pub(crate) fn has_bind_mounts(&self) -> bool {
         self.recorded(BINDS).next().is_some()
+    }
+
+    /// The context and the Dockerfile of a Compose service that has `build`.
+    pub(crate) fn build_sources(&self) -> Option<(&Path, &Path)> {
+        Some((Path::new(self.recorded(CONTEXT).next()?), Path::new(self.recorded(DOCKERFILE).next()?)))
     }
 
     fn recorded(&self, prefix: &'static str) -> impl Iterator<Item = &str> {

@@ -2,7 +2,7 @@
 
 use crate::{
     base::assumption::{Assumption, Claim, Effect, Kind, Topic, hold},
-    manifest::{Container, Object, Workload, json::text, roles::Volume},
+    manifest::{Container, Object, Workload, compose::BuiltImage, json::text, roles::Volume},
     rules::push_new,
     scenario::steps::{
         Circumstance, Failure, Step, needs_applications,
@@ -168,11 +168,15 @@ fn of_image(stage: &Stage, applied: &Applied, container: &Container<'_>) -> Opti
     if is_stand_in(stage, applied, image) {
         return Some(Assumption::new(Kind::StandIn, Effect::None, image, format!("programs of this machine ran in place of {image}")));
     }
+    let is_server = || stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.image == container.image()));
     if !applied.stand_ins.contains(image) {
-        return None;
+        let has_run = || applied.without_program.iter().all(|without| without.owner != container.workload.object.key());
+        let name = BuiltImage::of(image).filter(|_| has_run())?.name();
+        let text = format!("the image {name} may be older than its sources; run `docker compose build` after each change");
+        let record = Assumption::new(Kind::Caveat, Effect::Helps, format!("with {name} as last built"), text);
+        return Some(if is_server() { record } else { record.about(Topic::Applications) });
     }
-    let is_server = stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.image == container.image()));
-    let effect = if is_server { Effect::None } else { Effect::Helps };
+    let effect = if is_server() { Effect::None } else { Effect::Helps };
     let text = format!("a program of `images:` in the config file ran in place of {image}");
     Some(Assumption::new(Kind::OwnProgram, effect, image, text).about(Topic::Applications))
 }
