@@ -60,8 +60,9 @@ fn call() -> Result<u8, String> {
     let mask = umask(Mode::empty());
     umask(mask);
     let cwd = env::current_dir().map_err(|error| format!("the working directory is gone: {error}"))?;
-    let mut line =
-        serde_json::to_vec(&Header { program, argv, cwd, umask: mask.bits() as u32 }).map_err(|error| broken_off(error.into()))?;
+    let variables = env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect();
+    let header = Header { program, argv, cwd, umask: mask.bits() as u32, variables };
+    let mut line = serde_json::to_vec(&header).map_err(|error| broken_off(error.into()))?;
     line.push(b'\n');
     let mut stream = connect(&socket).map_err(|error| format!("the harness does not answer at {}: {error}", socket.display()))?;
     stream.write_all(&line).map_err(broken_off)?;

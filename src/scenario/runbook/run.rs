@@ -188,7 +188,8 @@ impl Runbook {
         let bash = which::which("bash").map_err(RunbookError::NoBash)?;
         let no_room = |cause| RunbookError::NoRoom { room: self.room.clone(), cause };
         let no_shell = |cause| RunbookError::NoShell { block: block.place.to_string(), directory: directory.to_owned(), cause };
-        let server = Server::start(target, &self.room, "runbook", &self.program, self.scope.clone()).await.map_err(no_room)?;
+        let scope = Scope { variables: env.clone(), ..self.scope.clone() };
+        let server = Server::start(target, &self.room, "runbook", &self.program, scope).await.map_err(no_room)?;
         let failed_line = server.file("failed-line");
         let begun = Instant::now();
         let mut command = Command::new(bash);

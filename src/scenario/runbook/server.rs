@@ -191,6 +191,7 @@ async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: Arc<Mutex<Vec
         target,
         cwd: header.cwd,
         umask: header.umask,
+        variables: header.variables,
         said,
         input,
         applied: Applied::default(),

@@ -1,7 +1,7 @@
 //! The words between our `kubectl` and the harness: one header line, then frames of tag, length and bytes.
 
 use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 /// Names the harness's socket to our `kubectl`.
 pub(super) const SOCKET: &str = "REDIS_CONFORMANCE_KUBECTL";
@@ -21,6 +21,8 @@ pub(super) struct Header {
     pub(super) cwd: PathBuf,
     /// What new files must not permit: the harness writes them in the caller's place.
     pub(super) umask: u32,
+    /// The caller's environment.
+    pub(super) variables: BTreeMap<String, String>,
 }
 
 /// What a frame carries; its byte begins the frame.

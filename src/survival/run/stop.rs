@@ -127,6 +127,23 @@ impl Run {
         Some(Assumption::new(Kind::Interpreted, Effect::Helps, "that a failed DNS lookup is fast", text))
     }
 
+    /// The record for Sentinels and Cluster nodes of a Compose project, which store addresses, once their host was stopped.
+    pub(crate) fn addresses_after_reboot(&self) -> Option<Assumption> {
+        let servers = &self.deployment.servers;
+        let stores_addresses = servers.iter().any(|server| server.is_sentinel || server.role.config.is_on("cluster-enabled", false));
+        if !stores_addresses || self.tracker.borrow().on_stopped_nodes.is_empty() {
+            return None;
+        }
+
+        let mut services = servers.iter().filter(|server| !server.is_sentinel).filter_map(|server| self.service_of_role(&server.role));
+        let service = services.find(|service| service.life().is_some_and(|life| life.wiring.address.is_none()))?;
+        let text = format!(
+            "after a reboot Docker may give {} another address, while its peers have stored the old one; set its `ipv4_address`",
+            service.subject()
+        );
+        Some(Assumption::new(Kind::Interpreted, Effect::Helps, "the same addresses after a reboot", text))
+    }
+
     /// The name of a Redis that this Sentinel looks up again at each connection.
     fn monitored_service<'s>(&self, sentinel: &'s roles::Server) -> Option<&'s String> {
         let mut lines = sentinel.config.settings("sentinel").iter();

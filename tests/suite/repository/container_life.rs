@@ -22,10 +22,14 @@ fn commands(script: &str) -> String {
     format!("When the document's commands are run\n\"\"\"\n{script}\n\"\"\"")
 }
 
-fn run(compose: &str, steps: &str, command: &str) -> Answer {
+fn project(compose: &str, steps: &str) -> Repository {
     let feature = format!("Feature: F\n@OWN-1\nRule: It holds\nScenario: S\n{steps}\n");
     let config = "systems: {own: {features: own.feature, manifests: compose.yaml}}";
-    let answer = Repository::of(&[("compose.yaml", compose), ("own.feature", &feature), ("redis-conformance.yaml", config)]).run(command);
+    Repository::of(&[("compose.yaml", compose), ("own.feature", &feature), ("redis-conformance.yaml", config)])
+}
+
+fn run(compose: &str, steps: &str, command: &str) -> Answer {
+    let answer = project(compose, steps).run(command);
     Answer { output: answer.output.split_whitespace().collect::<Vec<_>>().join(" "), ..answer }
 }
 
@@ -96,6 +100,31 @@ fn a_change_that_up_does_not_read_earns_no_plain_tick(#[case] script: &str, #[ca
     verify(&single(""), &format!("{WRITTEN}\n{}\n{KEPT}", commands(script))).is(exit, &[words]);
 }
 
+#[rstest]
+#[case::of_the_project("EVICTION=allkeys-lru", true)]
+#[case::of_the_script("ANOTHER=1", false)]
+fn a_variable_for_a_stopped_service_earns_no_plain_tick(#[case] assignment: &str, #[case] is_named: bool) {
+    let compose = single("command: '--maxmemory-policy ${EVICTION:-noeviction}', environment: ['A=${REDIS_PASSWORD:-}']");
+    let script = commands(&format!("docker compose stop\n{assignment} docker compose up -d"));
+    let answer = verify(&compose, &format!("{WRITTEN}\n{script}\n{KEPT}"));
+    answer.is(0, &[]);
+    assert_eq!(answer.output.contains("the variable EVICTION was not used"), is_named, "{}", answer.output);
+    assert!(!answer.output.contains("the variable REDIS_PASSWORD"), "{}", answer.output);
+}
+
+#[test]
+#[ignore = "slow: runs Sentinels"]
+fn a_tick_says_that_down_resets_the_bound_file_of_a_sentinel() {
+    let watch = "  watch: {image: 'redis:7.0', volumes: ['./a.conf:/s/a.conf'], entrypoint: redis-server, command: /s/a.conf --sentinel}";
+    let fixed = set("sentinel-of-a-fixed-address");
+    let (servers, _) = fixed.split_once("  watch:").expect("its Sentinel");
+    let compose = format!("{servers}{watch}\nnetworks: {{default: {{ipam: {{config: [{{subnet: 10.213.9.0/24}}]}}}}}}\n");
+    let script = commands("docker compose down\ndocker compose up -d");
+    let repository = project(&compose, &format!("Given Redis runs\n{script}\nThen Redis is ready within 60 seconds"));
+    repository.write(&[("a.conf", "sentinel monitor main 10.213.9.10 6379 1\n")]);
+    repository.run("verify own --guarantee OWN-1 --format json").is(0, &["writes into the bound file /s/a.conf"]);
+}
+
 #[test]
 fn the_dry_run_names_what_docker_would_refuse() {
     let steps = format!("{WRITTEN}\n{}\n{KEPT}", commands("docker compose up -d\ndocker inspect till-redis-1"));
@@ -148,4 +177,11 @@ fn a_replica_takes_over_from_a_stopped_container(#[case] name: &str, #[case] fau
 #[ignore = "slow: runs Sentinels"]
 fn a_reboot_of_the_host_restarts_the_sentinels_too() {
     run(&set("sentinel-appends-its-config"), "", "verify compose.yaml --event host-rebooted").is(1, &["Duplicate master name"]);
+}
+
+#[test]
+#[ignore = "slow: runs Sentinels"]
+fn a_reboot_of_sentinels_assumes_the_same_addresses() {
+    let steps = format!("{WRITTEN}\nWhen \"node-rebooted\" happens to it\nThen Redis is ready within 60 seconds");
+    verify(&set("sentinel-of-a-name"), &steps).is(0, &["Docker may give service"]);
 }

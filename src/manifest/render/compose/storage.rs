@@ -33,6 +33,8 @@ pub(crate) const CONTAINER_LAYER: &str = "container-layer";
 const OF_IMAGE: &str = "volume-of-image";
 /// The init container that gives a new volume its owner.
 const NEW_VOLUME: &str = "new-volume";
+/// The start of a key in `Object::places`. The path of a bound file follows, of which the container gets a copy.
+const COPIED: &str = "/copied-file/";
 /// Files of the host that only set the time zone.
 const TIME_ZONE: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
 
@@ -376,6 +378,14 @@ impl Pod<'_> {
         });
         append(&mut self.deployment, &format!("{POD}/initContainers"), copy, place);
         put(&mut self.deployment, json!({ "emptyDir": {} }), json!({ "mountPath": target, "subPath": key }), place);
+        self.deployment.places.insert(format!("{COPIED}{target}"), place.clone());
+    }
+}
+
+impl Object {
+    /// The paths of the bound files that each new container of a service gets as the project has them.
+    pub(crate) fn copied_files(&self) -> impl Iterator<Item = &str> {
+        self.places.keys().filter_map(|key| key.strip_prefix(COPIED))
     }
 }
 

@@ -42,7 +42,7 @@ use crate::{
 pub(super) use docker::refusal as refusal_by_docker;
 use flags::Args;
 pub(super) use halt::Halt;
-use std::{path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::sync::mpsc;
 
 /// The containers that a call has stopped, and those that it has started after that.
@@ -60,6 +60,8 @@ pub(super) struct Call {
     pub(super) cwd: PathBuf,
     /// What new files must not permit.
     pub(super) umask: u32,
+    /// The caller's environment.
+    pub(super) variables: BTreeMap<String, String>,
     /// To the caller: standard output, standard error, or that standard input is wanted.
     pub(super) said: mpsc::Sender<(Tag, Vec<u8>)>,
     /// Pieces of standard input; an empty one, or the channel's end, is its end.

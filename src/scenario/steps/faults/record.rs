@@ -188,6 +188,7 @@ impl World {
         }
 
         self.stage.assumed.extend(run.lookup_of_stopped_name());
+        self.stage.assumed.extend(run.addresses_after_reboot());
 
         let mut tracker = run.tracker.borrow_mut();
         if let Some(began) = tracker.injected.take() {

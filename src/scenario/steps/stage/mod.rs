@@ -42,7 +42,7 @@ use crate::{
 };
 use serde_json::Value;
 pub(crate) use sets::file_near;
-use std::{cell::OnceCell, path::PathBuf, sync::Arc, time::Duration};
+use std::{cell::OnceCell, collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use tempfile::TempDir;
 
 /// What a scenario runs on.
@@ -225,6 +225,7 @@ impl Stage {
             set: self.set.clone().unwrap_or_default(),
             not_started: self.not_started_by_config(),
             is_on_this_machine: false,
+            variables: BTreeMap::new(),
         }
     }
 

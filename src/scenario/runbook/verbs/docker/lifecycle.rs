@@ -4,6 +4,7 @@ use super::{
     super::{Call, Halt, flags::Args},
     containers::{self, Container, Naming},
     dependencies::{extended, in_order, needs, restarts_with},
+    variables,
 };
 use crate::{
     base::{
@@ -126,12 +127,14 @@ pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
     let containers = containers::of(call, &named).await?;
     let does_nothing = !containers.is_empty() && containers.iter().all(|container| container.status().is_running());
     if does_nothing && !has_removed_service(call, &named).await? {
-        let why = "was not recreated: `up` does not read changes of variables here; add `--force-recreate`, or apply a variant";
+        let why = "was not recreated: `up` does not read changes of variables here; for a new container, add `--force-recreate`";
         call.applied.assumed.extend(named.first().map(|service| Assumption::not_asked(service.subject(), why)));
     }
 
     let has_dependencies = !args.is("no-deps", false)?;
     let services = if has_dependencies { extended(named, &containers::services(call).await?, needs) } else { named };
+    let unread = variables::unread(call, &services);
+    call.applied.assumed.extend(unread);
     bring_up(call, services.clone(), &recreated, has_dependencies).await?;
 
     if args.is("wait", false)? {

@@ -10,6 +10,7 @@ mod lifecycle;
 mod ps;
 mod removal;
 mod run;
+mod variables;
 
 use super::{Call, Halt, flags::Args};
 use crate::{manifest::Object, survival::fault::FaultError};

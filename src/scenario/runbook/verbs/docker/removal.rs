@@ -10,7 +10,10 @@ use super::{
     lifecycle::{Ending, TIMEOUT, print_names, selected, stop_all, stop_services},
 };
 use crate::{
-    base::wait::{Look, Until},
+    base::{
+        assumption::{Assumption, Effect, Kind},
+        wait::{Look, Until},
+    },
     manifest::{ManifestSet, Object},
     survival::fault::{FaultError, is_gone},
 };
@@ -67,6 +70,10 @@ async fn remove(call: &mut Call, services: &[Object]) -> Result<(), Halt> {
     call.lifecycle.started.extend(containers.into_iter().map(|container| container.reference));
 
     for service in services {
+        for file in service.copied_files() {
+            let text = format!("Docker keeps what {} writes into the bound file {file}; here a new container lacks it", service.subject());
+            call.applied.assumed.push(Assumption::new(Kind::LostFiles, Effect::Helps, file, text));
+        }
         let pods = containers::pods_of(call, service).await?;
         call.target.patch(&service.key(), &json!({ "spec": { "replicas": 0 } })).await?;
         for pod in &pods {
