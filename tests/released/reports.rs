@@ -323,7 +323,9 @@ fn documents_citations_and_the_findings_of_mutants_still_have_their_fields() {
     let by_flag = report(&format!("{change} && redis-conformance verify till --document new.md"));
     are_as_listed(include_str!("documents.tsv"), &[by_config, by_flag]);
     let fields = "mutants.finding.line\talways\tnumber\nmutants.finding.fix.text\talways\tstring\nmutants.finding.citation\talways\tobject";
-    are_as_listed(fields, &[report("redis-conformance mutate mcp --mutant claim-of-1gi")]);
+    let mutated = [report("redis-conformance mutate mcp --mutant claim-of-1gi")];
+    are_as_listed(fields, &mutated);
+    are_as_listed("mutants.finding.title\talways\tstring", &mutated);
 }
 
 #[test]

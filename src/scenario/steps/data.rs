@@ -7,7 +7,7 @@ use crate::{
     },
     plan::spec::{Property, declare},
     scenario::steps::{
-        Failure, Premise, Step, World, backup,
+        Failure, Premise, Step, World, backup, blame,
         client_pods::client_or_new,
         faults::{Persistence, REAL_TIME, RECONNECT, await_delayed_refusal, milder, watch::updated_run},
         later_loss,
@@ -368,7 +368,9 @@ async fn writes_are_lost(world: &mut World, all: words::Amount) -> Step {
 pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> Step {
     if !comparison.is_whole() {
         let run = world.run().await?;
-        return Err(diagnose::lost(world, &run, comparison.to_string()).await.titled(&comparison.summary()));
+        let failure = diagnose::lost(world, &run, comparison.to_string()).await.titled(&comparison.summary());
+        let Some(procedure) = blame::last_procedure(world) else { return Err(failure) };
+        return Err(failure.titled(&format!("after {}, {}", procedure.name, comparison.summary())));
     }
     qualify_kept_writes(world).await?;
     world.stage.note(comparison.to_string());
@@ -389,9 +391,12 @@ pub(super) fn all_are_lost(world: &mut World, ledger: &Ledger, comparison: &Comp
     let written = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault).count();
     let kept = written.saturating_sub(comparison.missed_unix_ns.iter().filter(|at| **at < fault).count());
     if kept > 0 {
-        return Err(Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}"))
-            .titled(&format!("{kept} acknowledged writes are still there, expected none"))
-            .pointing_to(world.stage.place_of_data()));
+        let mut failure = Failure::violated(format!("{kept} acknowledged writes are still there: {comparison}"))
+            .titled(&format!("{kept} acknowledged writes are still there, expected none"));
+        if let Some(storage) = world.lasting_storage() {
+            failure = failure.titled(&format!("{kept} writes are kept, expected none: {storage}"));
+        }
+        return Err(failure.pointing_to(world.stage.place_of_data()));
     }
     milder::qualify_total_loss(world);
     world.grounds.allows_loss = true;

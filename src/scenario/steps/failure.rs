@@ -73,6 +73,12 @@ impl Failure {
         if is_title(title) { Self { title: Some(title.into()), ..self } } else { self }
     }
 
+    /// For a failure that may be inconclusive, which then keeps its title.
+    #[must_use]
+    pub(crate) fn titled_if_violated(self, title: &str) -> Self {
+        if self.is_violation() { self.titled(title) } else { self }
+    }
+
     pub(crate) fn title(&self) -> Option<&str> {
         self.title.as_deref()
     }

@@ -6,6 +6,7 @@ mod alert_messages;
 mod aliases;
 mod application;
 mod backup;
+mod blame;
 mod checks;
 mod client_pods;
 pub(crate) mod codegen;

@@ -190,6 +190,7 @@ async fn the_job_is_reported_lost(world: &mut World) -> Step {
         return Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly", "save"])));
     }
     let change = "Let the dispatcher connect to Redis again, and report a job as lost if its stream is gone.";
+    let failure = failure.titled_if_violated("after a fault of Redis, the dispatcher does not report the job in flight as lost");
     Err(failure.pointing_to(place_of(world, &dispatcher.workload, None)).fixed_by(change))
 }
 
@@ -226,7 +227,8 @@ async fn a_new_job_completes(world: &mut World) -> Step {
     let offer = || async { Ok::<_, Failure>(dispatcher.offer(SHORT, OFFERED).await?.map_or_else(Look::NotYet, Look::Ready)) };
     let job = Until::within(ANSWER).every(Duration::from_millis(200)).met("a new job to be taken", offer).await;
     let change = "Let the dispatcher connect to Redis again after an error or a timeout.";
-    let job = job.map_err(|failure| if world.fault.began().is_some() { failure.fixed_by(change) } else { failure });
+    let title = "after a fault of Redis, the dispatcher takes no new job";
+    let job = job.map_err(|late| if world.fault.began().is_some() { late.titled_if_violated(title).fixed_by(change) } else { late });
     let job = job.map_err(|failure| failure.pointing_to(place_of(world, &dispatcher.workload, None)))?;
     dispatcher.wait_for(&job, "done").await?;
     if let Some(began) = world.fault.began() {

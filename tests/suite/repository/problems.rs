@@ -14,7 +14,7 @@ spec:
 ";
 
 /// Steps that fail, each with its title.
-const KINDS: [(&str, &str); 11] = [
+const KINDS: [(&str, &str); 12] = [
     ("Then the setting \"hz\" of Redis is \"20\"", "hz is \"10\", expected \"20\""),
     ("When \"SET a 1\" is sent to Redis\nThen the answer is an error", "`SET a 1` succeeds, expected an error"),
     ("When \"ECHO tea\" is sent to Redis\nThen the answer is \"milk\"", "The answer to `ECHO tea` is tea, expected \"milk\""),
@@ -23,6 +23,7 @@ const KINDS: [(&str, &str); 11] = [
     ("Then the log of Redis contains \"open for tea\"", "lacks \"open for tea\""),
     ("When the command \"ls /no/such/folder\" is run in Redis\nThen the answer is a success", "exits with "),
     ("Then the field \"/resources/limits/cpu\" of the Redis container is 2", "limits.cpu of "),
+    ("Then the field \"/image\" of the Redis container is absent", "is redis:7, expected none"),
     ("Then the file \"docs/runbook.md\" is present", "The file is missing"),
     ("Then Redis has 3 replica in namespace \"default\"", "Redis has 1 replicas, expected 3"),
     (
@@ -53,6 +54,20 @@ fn each_kind_of_failure_has_a_title_and_the_evidence_has_the_whole_report() {
     assert!(!answer.stdout.contains("MOVED elsewhere"), "the last problem has only a line: {}", answer.stdout);
     for name in ["report.txt", "report.html"] {
         assert!(read(&format!(".redis-conformance/evidence/latest/{name}")).contains("its last output: MOVED elsewhere"), "{name}");
+    }
+}
+
+#[rstest::rstest]
+#[case::last_action("", true)]
+#[case::another_action_follows("And \"PING\" is sent to Redis\n", false)]
+fn a_loss_after_a_procedure_points_into_the_runbook(#[case] later: &str, #[case] is_blamed: bool) {
+    let procedure = "Given Redis runs\nAnd clients have written keys\nWhen the runbook's \"tidy\" procedure is run";
+    let repository = shop(&format!("{procedure}\n{later}Then no acknowledged writes are lost"));
+    repository.write(&[("k8s/README.md", "# Shop\n\n```bash\n# runbook: tidy\nkubectl exec redis -- redis-cli flushall\n```\n")]);
+    let answer = repository.run("verify shop");
+    answer.is(1, &["300 of 300 acknowledged writes are lost"]);
+    for words in ["After the runbook's tidy, 300 of 300", "README.md:4"] {
+        assert_eq!(answer.output.contains(words), is_blamed, "{words}: {}", answer.output);
     }
 }
 

@@ -5,7 +5,7 @@ use crate::{
     base::wait::{Look, Until},
     manifest::{json::list, roles::ServicePort},
     scenario::steps::{
-        Failure, Premise, Step, World,
+        Circumstance, Failure, Premise, Step, World,
         faults::{fault_began, recovery::is_ready_within_limit_of, watch::updated_run},
     },
     survival::{run::Run, view::Member},
@@ -91,7 +91,10 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
     };
     let left =
         world.stage.watch(with_slack(limit).saturating_sub(since.elapsed()), format!("{address} to leave the Service {service}"), poll);
-    if let Err(failure) = left.await {
+    if let Err(mut failure) = left.await {
+        if failure.is_violation() && failure.is_due_to(Circumstance::Timeout) {
+            failure = failure.titled("the readiness probe does not take a frozen or isolated Redis out of its Service in time");
+        }
         let failure = failure.pointing_to(world.stage.place_of_field("/readinessProbe"));
         let is_ready = run.view().redis().any(|(member, _)| member.uid == victim.uid && member.ready);
         let change = "Let the `readinessProbe` log in and fail on a master that has too few replicas to accept writes.";

@@ -91,8 +91,13 @@ async fn the_claim_is_pending(world: &mut World, name: String, namespace: String
     let poll = async |target: &dyn Target| {
         let phase = target.get(&key).await?.unwrap_or_default()["status"]["phase"].take();
         if phase != "Pending" {
-            let place = world.stage.set()?.get(&key).map(|claim| claim.place_of("/spec")).or_else(|| world.stage.place_of_data());
-            return Err(Failure::violated(format!("{key} is {phase}, not Pending")).pointing_to(place));
+            let set = world.stage.set()?;
+            let mut failure = Failure::violated(format!("{key} is {phase}, not Pending"));
+            if let Some(class) = set.get(&key).and_then(|claim| claim.json["spec"]["storageClassName"].as_str()) {
+                failure = failure.titled(&format!("the claim {name} names the storage class {class:?} and is {phase}, not Pending"));
+            }
+            let place = set.get(&key).map(|claim| claim.place_of("/spec/storageClassName")).or_else(|| world.stage.place_of_data());
+            return Err(failure.pointing_to(place));
         }
         let event = last_event(&target.list("Event", Some(&namespace)).await?, &key);
         Ok(if event.contains(&words) { Look::Ready(event) } else { Look::NotYet(event) })
@@ -150,9 +155,13 @@ async fn the_variant_changes_only_the_class(world: &mut World, variant: String, 
         return Ok(());
     }
     let place = changed.get(&difference.key).map(|object| object.place_of(&difference.pointer));
-    Err(Failure::violated(format!("it changes {difference}"))
-        .titled("the variant does not just set the expected storage class")
-        .standing_at(place))
+    let failure = Failure::violated(format!("it changes {difference}")).standing_at(place);
+    let failure = failure.titled("the variant changes another field than the storage class of the claim");
+    if difference.key.name != name || difference.pointer != "/spec/storageClassName" {
+        return Err(failure);
+    }
+    let failure = failure.titled("the variant sets another storage class than expected");
+    Err(failure.titled(&format!("the variant {variant} sets the storage class {to:?}, expected {class:?}")))
 }
 
 declare!(the_claim_is_patched: Names(1, "claim"));

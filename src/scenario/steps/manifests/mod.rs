@@ -45,6 +45,7 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
         let place = workload.place_of(&format!("{}/volumeMounts", redis.container_pointer()));
         return Err(Failure::violated_at(place, format!("{path}, below the data directory {}, is on {}", data.dir, describe(volume)))
             .titled("another volume hides a part of the data directory")
+            .titled(&format!("a mount of {} hides a part of the data directory", describe_without_path(volume)))
             .unsafely_fixed_by(format!("Remove the mount at {path}.")));
     }
     let read_only = format!("{}/readOnly", data.mount);
@@ -68,6 +69,25 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
                 .titled(&format!("no claim holds the data directory, which is on {}", describe(&data.volume))))
         }
     }
+}
+
+impl World {
+    /// For a title: the volume of the data directory, if it outlives the pod, and whether the append-only file is on.
+    pub(crate) fn lasting_storage(&self) -> Option<String> {
+        let role = self.stage.redis().ok()?.role;
+        if !role.data.volume.outlives_the_pod() || role.unknown_dir.is_some() {
+            return None;
+        }
+
+        let volume = describe_without_path(&role.data.volume);
+        let setting = role.server.config.value("appendonly").map(|value| format!(", with appendonly {value}")).unwrap_or_default();
+        Some(format!("the data is on {volume}{setting}"))
+    }
+}
+
+/// A volume in words that can stand in a title.
+fn describe_without_path(volume: &Volume) -> String {
+    if matches!(volume, Volume::HostPath { .. }) { "a hostPath".into() } else { describe(volume) }
 }
 
 /// A volume in words.
@@ -280,7 +300,7 @@ async fn no_object_persists(world: &mut World) -> Step {
         let place = workload.place_of(&data.mount);
         return Err(Failure::violated_at(place, format!("the data directory {} is on {}", data.dir, describe(volume)))
             .titled("the data directory is on a volume that outlives its pod")
-            .titled(&format!("the data directory is on {}", describe(volume))));
+            .titled(&format!("the data directory is on {}, which outlives its pod", describe_without_path(volume))));
     }
     Ok(())
 }

@@ -134,9 +134,9 @@ async fn on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
         Some(volume) => format!("Redis saves in {directory}, on the volume {}", json::text(volume, "/name")),
         None => format!("Redis saves in {directory}, where no volume is mounted"),
     };
-    let failure = Failure::violated(seen)
-        .titled(&format!("Redis does not save its data on the claim {claim}"))
-        .pointing_to(world.stage.place_of_data());
+    let failure = Failure::violated(seen).titled(&format!("the directory in which Redis saves is not on the claim {claim}"));
+    let is_unmounted = redis.role.data.mount.is_empty() && redis.role.server.config.setting("dir").is_some();
+    let failure = failure.pointing_to(if is_unmounted { world.stage.place_of_setting(&["dir"]) } else { world.stage.place_of_data() });
     if redis.role.data.volume.outlives_the_pod() {
         return Err(failure);
     }
@@ -317,10 +317,7 @@ async fn the_process_runs_as(world: &mut World, user: u64) -> Step {
                 "{name} runs with the user ids {} (real, effective, saved, file system)",
                 users.join(", ")
             ))
-            .titled(&format!(
-                "Redis runs as user {}, which is not the expected one",
-                users.first().map(ToString::to_string).unwrap_or_default()
-            ))
+            .titled(&format!("Redis runs as user {}, expected {user}", users.first().copied().unwrap_or_default()))
             .pointing_to(world.stage.place_of_field("/securityContext/runAsUser")));
         }
     }
@@ -396,7 +393,10 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
     let failure = failure.pointing_to(place);
     let host = &endpoint.host;
     let is_unknown = !host.contains(['.', ':']) && world.stage.written()?.of_kind("Service").all(|service| !service.is_called(host));
-    Err(if is_unknown { failure.fixed_by(format!("Give Redis a Service named {host}.")) } else { failure })
+    if !is_unknown {
+        return Err(failure);
+    }
+    Err(failure.titled(&format!("PING gets no PONG: no Service is named {host}")).fixed_by(format!("Give Redis a Service named {host}.")))
 }
 
 /// Redis must fail with `Permission denied`. If the manifests set `fsGroup` or run it as root, it must start instead.

@@ -4,7 +4,7 @@ use super::{
     answer::{Answer, ErrorOrigin, Kind, Origin, Status, shown},
     correction,
     part::Seen,
-    title::{self, wanted},
+    title::{self, WITHOUT_SECRETS, wanted},
 };
 use crate::{
     base::redact::Redactor,
@@ -13,9 +13,6 @@ use crate::{
         words::{Check, Comparison, Part, Reading, Subject},
     },
 };
-
-/// The kinds of objects whose text a message may quote.
-const WITHOUT_SECRETS: [&str; 4] = ["NetworkPolicy", "PersistentVolumeClaim", "PodDisruptionBudget", "Service"];
 
 /// The failure for an answer that had to be a success. Wrong arguments are a mistake of the step.
 pub(super) fn unexpected_error(answer: &Answer, redactor: &Redactor) -> Failure {

@@ -17,6 +17,8 @@ use crate::{
 
 /// A longer value would hide the rest of the title.
 const LONGEST_VALUE: usize = 32;
+/// The kinds of objects whose text a message may quote.
+pub(super) const WITHOUT_SECRETS: [&str; 4] = ["NetworkPolicy", "PersistentVolumeClaim", "PodDisruptionBudget", "Service"];
 
 /// The failure with the most exact title that fits.
 pub(super) fn of_check(failure: Failure, check: &Check, answer: &Answer, seen: Option<&Seen>, redactor: &Redactor) -> Failure {
@@ -29,11 +31,11 @@ pub(super) fn of_check(failure: Failure, check: &Check, answer: &Answer, seen: O
 
     let value = seen.and_then(|seen| shown_value(answer, seen, redactor));
     let mut failure = failure;
-    for name in [format!("the {}", short_name(answer)), name(answer)] {
-        let thing = part_of(&check.looks_at(), &answer.origin.kind, &name);
-        failure = failure.titled(&format!("{thing} {}", difference(check, seen.is_some(), None)));
-        if value.is_some() {
-            failure = failure.titled(&format!("{thing} {}", difference(check, true, value.as_deref())));
+    // The value says more than the long name.
+    for value in [None, value.as_deref()] {
+        for name in [format!("the {}", short_name(answer)), name(answer)] {
+            let thing = part_of(&check.looks_at(), &answer.origin.kind, &name);
+            failure = failure.titled(&format!("{thing} {}", difference(check, seen.is_some(), value)));
         }
     }
     failure
@@ -105,7 +107,9 @@ fn field_name(field: &str) -> String {
 fn shown_value(answer: &Answer, seen: &Seen, redactor: &Redactor) -> Option<String> {
     let kind = &answer.origin.kind;
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret") || mentions(&seen.name, ANY);
-    if is_secret || matches!(kind, Kind::File(_) | Kind::Log) || seen.value.has_parts() {
+    let is_quotable = kind.document().is_some_and(|object| WITHOUT_SECRETS.contains(&object.kind()));
+    let may_hide_secret = is_secret || seen.value.has_parts() && !is_quotable;
+    if may_hide_secret || matches!(kind, Kind::File(_) | Kind::Log) {
         return None;
     }
 
@@ -119,7 +123,8 @@ fn shown_value(answer: &Answer, seen: &Seen, redactor: &Redactor) -> Option<Stri
 /// `is 3, expected at most 2`.
 fn difference(check: &Check, is_present: bool, value: Option<&str>) -> String {
     match (&check.comparison, value) {
-        (Comparison::Absent, _) => "exists, expected none".to_owned(),
+        (Comparison::Absent, None) => "exists, expected none".to_owned(),
+        (Comparison::Absent, Some(value)) => format!("is {value}, expected none"),
         (Comparison::Present, _) => "is missing".to_owned(),
         _ if !is_present => format!("is missing, expected {}", wanted(check)),
         (Comparison::Contains(text), _) => format!("lacks \"{text}\""),

@@ -16,7 +16,7 @@ use crate::{
         steps::{
             Failure, Step, World,
             backup::{self, SlowSnapshots},
-            data,
+            blame, data,
             faults::{self, watch},
             redis::await_info,
             stage::{Stage, obstacles::missing_image},
@@ -69,7 +69,10 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
     let keys = tempfile::tempdir().map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
     let certificates = keys.path().join("redis-tls").display().to_string();
     let environment = [("BACKUP", backup.as_str()), ("CERTIFICATES", &certificates)];
-    run_block(world, &format!("the runbook's {id}"), &block, &runbook_root(&path), &environment).await
+    let name = format!("the runbook's {id}");
+    run_block(world, &name, &block, &runbook_root(&path), &environment).await?;
+    blame::record_procedure(world, name, block.place);
+    Ok(())
 }
 
 declare!(the_runbook_is_carried_out_in_a_copy: MayAddPods, MayAddObjects, RunsRunbook);
@@ -225,7 +228,10 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     // redis-cli and many scripts print their errors on standard output.
     let error = if error.is_empty() { last_output(&output.stdout, world.evidence().redactor()) } else { error.to_owned() };
     let failed = Failure::violated(format!("{what} fails at {line} ({}): {error}", output.ended));
-    let failed = failed.titled(&format!("{what} fails ({})", output.ended)).standing_at([line]);
+    let mut failed = failed.titled(&format!("{what} fails ({})", output.ended)).standing_at([line]);
+    if let Some(reason) = blame::known_reason(&error) {
+        failed = failed.titled(&format!("{what} fails: {reason}"));
+    }
     let Some(run) = world.engine.run.clone() else { return Err(failed) };
     if output.calls.last().is_some_and(|call| !call.stderr.contains(run.plan.redis.data.dir.as_str())) {
         world.stage.assumed.touch(Topic::MissingFile);

@@ -5,7 +5,7 @@ use crate::{
     manifest::roles::Server,
     plan::spec::{Property, declare},
     scenario::steps::{
-        Failure, Premise, Step, World, backup, later_loss,
+        Failure, Premise, Step, World, backup, blame, later_loss,
         manifests::pods::lone_pod,
         redis::sentinels,
         runbook::{quoted_block, restore, run_block},
@@ -163,5 +163,6 @@ async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> Step {
         Some(failure) => failure,
         None => restore::nothing_restored(world).await,
     };
-    Err(failure.pointing_to(world.stage.place_of_setting(&["appendonly"])))
+    let procedure = blame::last_procedure(world).map(|procedure| procedure.place.clone());
+    Err(failure.pointing_to(procedure.or_else(|| world.stage.place_of_setting(&["appendonly"]))))
 }

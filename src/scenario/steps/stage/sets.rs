@@ -247,7 +247,7 @@ impl Stage {
     }
 
     /// The place in the user's tree, if this one is in its copy.
-    pub(in crate::scenario::steps) fn original_place(&self, place: Place) -> Place {
+    pub(crate) fn original_place(&self, place: Place) -> Place {
         let Some(rest) = self.copy.as_ref().and_then(|(copied, _)| place.file.strip_prefix(copied).ok()) else { return place };
         Place { file: Arc::new(home(&self.case.subject.system.tree).join(rest)), ..place }
     }

@@ -5,7 +5,7 @@ use crate::{
     manifest::Index,
     rules,
     rules::{Diagnosis, Facts},
-    scenario::steps::{Circumstance, Failure, Step, World, survival::judge},
+    scenario::steps::{Circumstance, Failure, Step, World, blame, survival::judge},
     survival::{
         Severity,
         check::{STALLED, check},
@@ -88,7 +88,8 @@ pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen:
         }
     }
     let failure = world.with_findings(run, Failure::violated(seen).with_loss(), symptoms).await;
-    failure.pointing_to(world.stage.place_of_data())
+    let procedure = blame::last_procedure(world).map(|procedure| procedure.place.clone());
+    failure.pointing_to(procedure.or_else(|| world.stage.place_of_data()))
 }
 
 /// The failure for replicas that do not catch up.

@@ -170,23 +170,22 @@ async fn the_table_matches_the_manifests(world: &mut World, name: String) -> Ste
     for server in world.stage.databases()? {
         let Some(used) = server.database else { continue };
         let workload = server.workload.key();
-        let (problem, change) = match table.rows.iter().find(|row| number(row.cell(port)).is_some_and(|port| server.ports.contains(&port)))
-        {
+        let failure = match table.rows.iter().find(|row| number(row.cell(port)).is_some_and(|port| server.ports.contains(&port))) {
             Some(row) if number(row.cell(database)) == Some(used) => continue,
-            Some(row) => (
-                format!("{workload} uses database {used}, where {} says {}", row.place, row.cell(database)),
-                format!("Write database {used} into the row of {}.", workload.name),
-            ),
-            None => (
-                format!("{} has no row for {workload}, which uses database {used}", path.display()),
-                format!("Add a row for {} to {name}.", workload.name),
-            ),
+            Some(row) => {
+                let seen = format!("{workload} uses database {used}, where {} says {}", row.place, row.cell(database));
+                Failure::violated_at(server.place, seen)
+                    .titled(&format!("{} uses database {used}, and the table of databases gives it another", workload.name))
+                    .fixed_by(format!("Write database {used} into the row of {}.", workload.name))
+            }
+            None => {
+                let seen = format!("{name} has no row for {workload}, which uses database {used}");
+                Failure::violated_at(world.stage.original_place(table.place.clone()), seen)
+                    .titled(&format!("the table of databases has no row for {}", workload.name))
+                    .fixed_by(format!("Add a row for {} to {name}.", workload.name))
+            }
         };
-        failures.push(
-            Failure::violated_at(server.place, problem)
-                .titled(&format!("the table of databases has no row that matches {}", workload.name))
-                .fixed_by(change),
-        );
+        failures.push(failure);
     }
     Failure::all(failures)
 }

@@ -59,15 +59,23 @@ async fn every_client_reads_again(world: &mut World) -> Step {
     let services = cache_clients(world).await?;
     let before = seen(&services).await?;
     let places = world.stage.containers_of_services()?.into_iter().map(|id| id.place);
-    Until::within(world.stage.default_timeout())
+    let waited = Until::within(world.stage.default_timeout())
         .every(Duration::from_millis(100))
         .met::<_, Failure, _>("every client to have an answer from the cache", || async {
             let now = seen(&services).await?;
             let mut without = services.iter().zip(now.iter().zip(&before)).filter(|(_, (now, before))| now.hits == before.hits);
             Ok(without.next().map_or(Look::Ready(()), |(service, _)| Look::NotYet(format!("{service} has none"))))
         })
-        .await
-        .map_err(|late| late.standing_at(places))?;
+        .await;
+    if let Err(mut late) = waited {
+        let now = seen(&services).await.unwrap_or_default();
+        let without = services.iter().zip(now.iter().zip(&before)).find(|(_, (now, before))| now.hits == before.hits);
+        if let Some((service, _)) = without {
+            let title = format!("the client {service} no longer gets answers from the cache");
+            late = late.titled_if_violated(&title).standing_at(service.address.clone());
+        }
+        return Err(late.standing_at(places));
+    }
     world.state.get_mut::<Use>().back_after = world.fault.began().map(|began| began.elapsed());
     Ok(())
 }

@@ -47,6 +47,8 @@ struct Service {
     pod: ObjectKey,
     url: String,
     client: Arc<Client>,
+    /// Where its first address of Redis is written.
+    address: Option<Place>,
 }
 
 impl fmt::Display for Service {
@@ -164,6 +166,12 @@ impl Stage {
 
 /// Every pod that uses the cache, ready.
 async fn cache_clients(world: &mut World) -> Step<Vec<Service>> {
+    ready_clients(world, |failure, id| failure.pointing_to(Some(id.place.clone()))).await
+}
+
+/// The same, where the caller explains a client that has exited.
+async fn ready_clients(world: &mut World, explain_exit: impl Fn(Failure, &ContainerId) -> Failure) -> Step<Vec<Service>> {
+    let roles = world.stage.roles()?;
     let (containers, set, client) = (world.stage.containers_of_services()?, world.stage.set()?, world.client().await?);
     let mut all = Vec::new();
     for id in containers {
@@ -172,12 +180,14 @@ async fn cache_clients(world: &mut World) -> Step<Vec<Service>> {
         let port =
             workload.containers().filter(|container| container.name() == id.name).find_map(|container| container.ports().first().copied());
         let port = port.ok_or_else(|| API.missing(&format!("{} has no port", id.workload)))?;
-        let runs = |pod: &Value| has_not_ended(pod).map(|()| true).map_err(|failure| failure.pointing_to(Some(id.place.clone())));
+        let runs = |pod: &Value| has_not_ended(pod).map(|()| true).map_err(|failure| explain_exit(failure, &id));
         let pods = world.stage.ready_pods(&id.workload, runs).await?;
+        let address = roles.clients.iter().find(|role| role.id == id).and_then(|role| role.addresses.first());
         all.extend(pods.iter().map(|pod| Service {
             pod: key_of(pod),
             url: format!("http://{}:{port}", pod["status"]["podIP"].as_str().unwrap_or_default()),
             client: Arc::clone(&client),
+            address: address.map(|address| address.place.clone()),
         }));
     }
     Ok(all)

@@ -1,6 +1,6 @@
 //! Steps about clients whose Redis is missing or does not answer.
 
-use super::{Service, Status, has_not_ended};
+use super::{Service, Status, has_not_ended, ready_clients};
 use crate::{
     plan::spec::declare,
     scenario::steps::{Failure, Step, World},
@@ -35,13 +35,17 @@ async fn redis_is_started_too(world: &mut World) -> Step {
 #[then(expr = "each client answers without Redis after {int} connection attempts")]
 async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
     let place = world.stage.place_of_service_setting("ConnectRetry");
-    let (services, target) = (cache_clients(world).await?, world.stage.target().await?);
+    let abort = world.stage.place_of_service_setting("AbortOnConnectFail");
+    let explain_exit = |failure: Failure| {
+        let failure = failure.titled("a client exits when it starts without Redis, expected it to go on");
+        failure.pointing_to(abort.clone()).fixed_by("Set `AbortOnConnectFail` to false.")
+    };
+    let services = ready_clients(world, |failure, _| explain_exit(failure)).await?;
+    let target = world.stage.target().await?;
     let mut failures = Vec::new();
     for service in services {
         let status = service.wait_until(world.stage.default_timeout(), "go on without Redis", |status| status.gave_up_after > 0).await;
-        target.get(&service.pod).await?.iter().try_for_each(has_not_ended).map_err(|failure| {
-            failure.pointing_to(world.stage.place_of_service_setting("AbortOnConnectFail")).fixed_by("Set `AbortOnConnectFail` to false.")
-        })?;
+        target.get(&service.pod).await?.iter().try_for_each(has_not_ended).map_err(explain_exit)?;
         let status = status.map_err(|failure| failure.pointing_to(place.clone()))?;
         if status.gave_up_after != attempts {
             failures.push(

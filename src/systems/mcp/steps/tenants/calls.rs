@@ -67,11 +67,14 @@ async fn the_server_works_as_before(world: &mut World, server: String, tenant: S
             let title = format!("{server} does not know {tenant:?} any more");
             let seen = format!("{title}: {seen}");
             // The volume is to blame only if Redis has lost the key.
-            let is_lost = matches!(world.stored_tenant(&server, &tenant).await, Ok(None));
-            failures.push(if is_lost {
-                world.stage.blame_persistence(Failure::violated(seen).titled(&title))?
+            let stored = world.stored_tenant(&server, &tenant).await;
+            failures.push(if matches!(stored, Ok(None)) {
+                let failure = Failure::violated(seen).titled(&title).titled(&format!("{title}, and Redis does not have its key"));
+                world.stage.blame_persistence(failure)?
             } else {
-                server.violation(seen).titled(&title).fixed_by("In the server's code, load each tenant from Redis at the start.")
+                let detail = if stored.is_ok() { ", although Redis has its key" } else { "" };
+                let failure = server.violation(seen).titled(&title).titled(&format!("{title}{detail}"));
+                failure.fixed_by("In the server's code, load each tenant from Redis at the start.")
             });
             continue;
         }
@@ -101,10 +104,12 @@ async fn the_server_answers_with_the_text(world: &mut World, server: String, ten
         if world.state.get::<Register>().in_guessed_variable.contains(&server.tenant_key(&tenant)) {
             return Err(unknown_environment(&servers)?);
         }
+        let instead = if matches!(called, Called::Done(_)) { "uses other settings for" } else { "does not serve" };
         failures.push(
             server
                 .violation(format!("{server} does not use the settings {text:?} for {tenant:?}: {called}"))
-                .titled(&format!("{server} does not use the expected settings for {tenant:?}")),
+                .titled(&format!("{server} does not use the expected settings for {tenant:?}"))
+                .titled(&format!("{server} {instead} {tenant:?}, expected the settings {text:?}")),
         );
     }
     Failure::all(failures)
@@ -121,11 +126,8 @@ pub(super) async fn the_server_knows_no_tenant(world: &mut World, server: String
         match called {
             Called::Refused(reason) => world.stage.note(format!("{server} says: {reason}")),
             Called::Done(answer) => {
-                failures.push(
-                    Failure::violated(format!("{server} still works for {tenant:?}: {answer}"))
-                        .titled(&format!("{server} still works for {tenant:?}"))
-                        .standing_at(world.stage.place_of_data()),
-                );
+                let seen = format!("{server} still works for {tenant:?}: {answer}");
+                failures.push(still_works(world, &server, &tenant, seen).await);
             }
             other => failures.push(
                 server
@@ -135,6 +137,21 @@ pub(super) async fn the_server_knows_no_tenant(world: &mut World, server: String
         }
     }
     Failure::all(failures)
+}
+
+/// The failure for a tenant that should be unknown. The volume is to blame only if Redis has kept the key.
+async fn still_works(world: &mut World, server: &Server, tenant: &str, seen: String) -> Failure {
+    let title = format!("{server} still works for {tenant:?}");
+    let stored = world.stored_tenant(server, tenant).await;
+    if matches!(stored, Ok(None)) {
+        return server.violation(seen).titled(&title).titled(&format!("{title}, although Redis does not have that tenant"));
+    }
+
+    let mut failure = Failure::violated(seen).titled(&title);
+    if let Some(storage) = world.lasting_storage().filter(|_| stored.is_ok()) {
+        failure = failure.titled(&format!("the tenant {tenant:?} is not lost: {storage}"));
+    }
+    failure.standing_at(world.stage.place_of_data())
 }
 
 /// The server must have logged a problem with Redis or with saving since Redis was stopped.

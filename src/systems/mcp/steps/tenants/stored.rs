@@ -72,10 +72,20 @@ async fn has_key(world: &mut World, server: &Server, database: u64, key: &str) -
     match world.in_database(database, &["TTL", key]).await?.as_i64() {
         Some(-1) => Ok(()),
         Some(seconds @ 0..) => Err(server.violation(format!("{key} in database {database} expires in {seconds} s"))),
-        _ if server.database == database => Err(server.violation(missing)),
-        _ => {
-            Err(Failure::violated_at(server.place_of_database.clone(), missing).unsafely_fixed_by(format!("Set `REDIS_DB` to {database}.")))
-        }
+        _ if server.database == database => Err(server.violation(missing).titled(&missing_key_title(world, server, key).await)),
+        _ => Err(Failure::violated_at(server.place_of_database.clone(), missing)
+            .titled(&format!("{server} is set to use database {}, expected {database}", server.database))
+            .unsafely_fixed_by(format!("Set `REDIS_DB` to {database}."))),
+    }
+}
+
+/// Tells a tenant under another key from one that is not in the server's database.
+async fn missing_key_title(world: &mut World, server: &Server, key: &str) -> String {
+    let (tenant, database) = (key.rsplit(':').next().unwrap_or_default(), server.database);
+    match world.keys(database, &format!("*{tenant}*")).await.as_deref() {
+        Ok([]) => format!("{server} has written no key for {tenant:?} to database {database} of this Redis"),
+        Ok([other]) => format!("database {database} has the key {other}, expected {key}"),
+        _ => format!("{server} has not written {key} to database {database}"),
     }
 }
 
@@ -89,7 +99,8 @@ async fn has_all_parameters(world: &mut World, server: &Server, tenant: &str, da
     match difference(tenant, &arguments, &stored) {
         Some(difference) => Err(server
             .violation(format!("{key} in database {database} is not what was registered: {difference}"))
-            .titled(&format!("{key} is not stored as it was registered"))),
+            .titled(&format!("{key} is not stored as it was registered"))
+            .titled(&format!("the stored tenant {tenant:?} of {server} differs: {difference}"))),
         None => Ok(()),
     }
 }
