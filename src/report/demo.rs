@@ -114,6 +114,13 @@ impl Narrator {
         lines
     }
 
+    /// A scenario finishes only after its cleanup, which is no part of its last step.
+    fn end_of_last_step(&self, result: &ScenarioResult) -> Option<Instant> {
+        let (text, since) = self.step.as_ref()?;
+        let last = result.steps.last().filter(|last| last.text.ends_with(text.as_str()))?;
+        Some(*since + last.took)
+    }
+
     fn begun(&mut self, text: &str, now: Instant) -> Vec<String> {
         let words = harmless(text.split_once(' ').map_or(text, |(_keyword, words)| words));
         self.breaks = std::mem::take(&mut self.next_breaks);
@@ -154,7 +161,7 @@ impl Narrator {
 
     /// The events with their times, then their effects.
     fn what_happened(&self, history: &History) -> Vec<String> {
-        let mut lines = vec!["  What happened:".to_owned()];
+        let mut lines = self.style.paragraph("  ", None, "What happened, timed from the first fault (a step is timed from its start):");
         for event in &history.events {
             let time = self.style.paint(Paint::Quiet, format!("  {:>8}  ", effects::since_fault(history, event.at)));
             lines.extend(self.style.paragraph(&time, None, &harmless(&event.what)));
@@ -180,6 +187,7 @@ pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> (Option<Pain
     let reason = harmless(because(result));
     let text = match (&result.survival, &result.outcome) {
         (Some(survival), _) => return (None, format!("{}.", so_far(survival, standing, style))),
+        (None, Outcome::Passed) if effects::has_expected_loss(result) => "The guarantee holds: this loss is expected.".to_owned(),
         (None, Outcome::Passed) => "The guarantee holds.".to_owned(),
         (None, _) if result.is_blocked() => format!("Blocked by another fault: {reason}"),
         (None, Outcome::Failed { .. }) => format!("The guarantee is violated: {reason}"),
@@ -197,7 +205,7 @@ impl Screen for Narrator {
             }
             Event::FaultAnnounced { .. } => {
                 self.next_breaks = true;
-                Vec::new()
+                self.done(Standing::Holds, now)
             }
             Event::StepStarted { text, .. } => {
                 let before = self.done(Standing::Holds, now);
@@ -212,7 +220,7 @@ impl Screen for Narrator {
             }
             Event::ScenarioFinished { result, .. } => {
                 self.clients = Clients::default();
-                let last = self.done(result.outcome.standing(), now);
+                let last = self.done(result.outcome.standing(), self.end_of_last_step(&result).unwrap_or(now));
                 [last, self.came_out(&result)].concat()
             }
             Event::ImageComes { image, progress } => {
@@ -337,11 +345,8 @@ mod tests {
         let (mut narrator, now) = scene();
         let later = |seconds| now + Duration::from_secs(seconds);
         assert_eq!(step(&mut narrator, "Given it runs", now), Vec::<String>::new());
-        narrator.take(Event::FaultAnnounced { index: 0 }, later(2));
-        assert_eq!(
-            step(&mut narrator, "When the master is killed", later(2)),
-            ["  ✓ it runs  2.00 s", "  ▼ Broken on purpose: the master is killed"]
-        );
+        assert_eq!(narrator.take(Event::FaultAnnounced { index: 0 }, later(1)), ["  ✓ it runs  1.00 s"]);
+        assert_eq!(step(&mut narrator, "When the master is killed", later(2)), ["  ▼ Broken on purpose: the master is killed"]);
         assert_eq!(wrote(&mut narrator, 100, 0, later(2)), Vec::<String>::new());
         assert_eq!(wrote(&mut narrator, 100, 5, later(3)), ["      Clients can no longer write."]);
         assert_eq!(wrote(&mut narrator, 100, 9, later(4)), Vec::<String>::new());
@@ -363,6 +368,16 @@ mod tests {
         assert_eq!(narrator.frame(later(9)), ["      ████████▁  150 writes a second, 0 failed so far"]);
         narrator.take(Event::ClientsWrote { index: 0, acknowledged: 400, failed: 0, ended: true }, later(13));
         assert_eq!(narrator.frame(later(20)), Vec::<String>::new());
+    }
+
+    #[test]
+    fn the_last_step_has_the_time_that_the_page_gives_it() {
+        let (mut narrator, now) = scene();
+        step(&mut narrator, "Then it works", now);
+        let steps = vec![crate::verdicts::StepResult { text: "Then it works".into(), took: Duration::from_secs(1) }];
+        let result = Box::new(ScenarioResult { steps, ..ScenarioResult::sample("HA-4", Outcome::Passed) });
+        let out = narrator.take(Event::ScenarioFinished { index: 0, result }, now + Duration::from_secs(3));
+        assert_eq!(out[0], "  ✓ it works  1.00 s");
     }
 
     #[test]

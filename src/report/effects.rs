@@ -1,7 +1,10 @@
 //! Says in words what the faults of a scenario did, for the page and for the terminal of a demo.
 
 use super::style::{plural, seconds};
-use crate::verdicts::history::{Contents, EventKind, History};
+use crate::verdicts::{
+    Outcome, ScenarioResult,
+    history::{Contents, EventKind, History},
+};
 use std::time::Duration;
 
 /// More faults than this are counted.
@@ -42,6 +45,15 @@ pub(super) fn all(history: &History) -> Vec<String> {
     }
     effects.extend(history.contents.iter().map(before_and_after));
     effects
+}
+
+/// Whether a guarantee's scenario has lost writes or items, and has passed without a warning.
+pub(super) fn has_expected_loss(result: &ScenarioResult) -> bool {
+    let Some(history) = &result.history else { return false };
+    let is_clean = result.outcome == Outcome::Passed && result.survival.is_none() && result.findings.is_empty();
+    let has_lost_writes = history.loss.as_ref().is_some_and(|loss| loss.writes > 0);
+    let has_lost_items = history.contents.iter().any(|contents| !contents.before.is_subset(&contents.after));
+    is_clean && (has_lost_writes || has_lost_items)
 }
 
 fn faults(history: &History) -> Option<String> {

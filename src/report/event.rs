@@ -60,7 +60,7 @@ pub enum Event {
         /// Which.
         index: usize,
     },
-    /// The step that begins next injects a fault.
+    /// The previous step has ended, and the next one injects a fault.
     FaultAnnounced {
         /// Which scenario.
         index: usize,

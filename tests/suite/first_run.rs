@@ -61,6 +61,9 @@ fn a_demo_shows_the_tenants_before_and_after_and_fits_its_terminal() {
         assert!(text.contains(words) && page.contains(words), "{words}: {text}");
     }
     assert!(page.contains("fedfina is lost"), "{page}");
+    for shown in [&text, &page] {
+        assert_eq!(shown.matches("loss is expected").count(), 1, "{shown}");
+    }
 }
 
 #[test]

@@ -212,10 +212,13 @@ fn flag_text(event: &Event) -> String {
         EventKind::ObjectivelyDown => "quorum agrees".into(),
         EventKind::SwitchMaster => "failover".into(),
         EventKind::Healed => "healed".into(),
-        EventKind::Fault | EventKind::Writable | EventKind::Ready => match event.what.split_once(' ') {
-            Some((name, rest)) if name.len() > LONGEST_NAME => format!("{} {rest}", Style::cut(name, LONGEST_NAME / 2)),
-            _ => event.what.clone(),
-        },
+        EventKind::Fault | EventKind::Writable | EventKind::Ready => {
+            let clause = event.what.split(", which ").next().unwrap_or_default();
+            match clause.split_once(' ') {
+                Some((name, rest)) if name.len() > LONGEST_NAME => rest.trim_start_matches("is ").to_owned(),
+                _ => clause.to_owned(),
+            }
+        }
     }
 }
 
@@ -369,6 +372,14 @@ mod tests {
     fn a_total_loss_has_no_recovery_point() {
         let history = History { loss: Some(Loss { span: span(1300, 2000), writes: 300, total: true }), ..kept() };
         assert_eq!(names(&Picture::of(&history))[0], "total loss of 300 writes");
+    }
+
+    #[rstest]
+    #[case("redis-0 is killed", "redis-0 is killed")]
+    #[case("redis-zv67lf4sf8-cmf8n is deleted", "deleted")]
+    #[case("each of 3 pods is cut off, which hides the master", "each of 3 pods is cut off")]
+    fn a_flag_has_whole_words(#[case] what: &str, #[case] expected: &str) {
+        assert_eq!(flag_text(&event(0, EventKind::Fault, what)), expected);
     }
 
     #[test]

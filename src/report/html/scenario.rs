@@ -82,7 +82,7 @@ fn one(run: &Run, scenario: &ScenarioResult, tries: &[&ScenarioResult]) -> Marku
                 small { (mark.word()) " · " (seconds(scenario.took)) }
             }
             (facts(&seen))
-            @if let Some(history) = &scenario.history { (figure(history, has_room)) }
+            @if let Some(history) = &scenario.history { (figure(history, has_room, effects::has_expected_loss(scenario))) }
             details.fold open[has_room && only_steps_show_the_result] {
                 summary { "Steps and evidence" }
                 ol.steps { @for (index, step) in scenario.steps.iter().enumerate() {
@@ -111,7 +111,7 @@ fn whereabouts(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, Strin
 }
 
 /// The picture of a fault with what it says in words: the text has all of its facts.
-fn figure(history: &History, has_room: bool) -> Markup {
+fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup {
     let picture = Picture::of(history);
     let mut states: Vec<State> = history.servers.iter().flat_map(|server| &server.stood).map(|stood| stood.state).collect();
     states.sort_unstable();
@@ -120,14 +120,14 @@ fn figure(history: &History, has_room: bool) -> Markup {
     let has_chart = history.writes.is_some() || !history.servers.is_empty();
     html! {
         figure {
-            figcaption { (sentence(&picture.summary)) }
+            figcaption { (sentence(&picture.summary)) @if has_expected_loss { " This loss is expected." } }
             (before_and_after(&history.contents))
             @if has_chart {
                 (svg::draw(&picture))
                 ul.legend { @for state in states { li { (svg::swatch(state)) (meaning(state)) } } }
             }
             details.fold open[has_room] {
-                summary { "Timeline" }
+                summary { "Timeline, from the first fault" }
                 ul.timeline {
                     @for event in &history.events {
                         li { span { (since(event.at)) } div { (prose(&event.what)) @if let Some(word) = sentinels_word(event.kind) { " (" (word) ")" } } }

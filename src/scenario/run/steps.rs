@@ -76,6 +76,10 @@ impl Runner {
 
     /// Names the step in the progress and in the timeline. Before a fault, a demo shows the healthy deployment for a moment.
     async fn announce(&self, case_index: usize, scenario: &Scenario, step_index: usize, world: &World) {
+        // This comes before the pause, which is no part of the previous step.
+        if !scenario.continues(step_index) && line_injects_fault(scenario, step_index) {
+            self.emit(Event::FaultAnnounced { index: case_index });
+        }
         if !self.calm.is_zero() && Property::InjectsFault.is_of(&scenario.steps[step_index]) {
             tokio::select! {
                 () = pause(self.calm) => {}
@@ -83,9 +87,6 @@ impl Runner {
             }
         }
         if !scenario.continues(step_index) {
-            if line_injects_fault(scenario, step_index) {
-                self.emit(Event::FaultAnnounced { index: case_index });
-            }
             let text = scenario.written(step_index);
             self.emit(Event::StepStarted { index: case_index, text: self.store.redactor().text(&text) });
             world.evidence().timeline("step", json!({ "text": text }));

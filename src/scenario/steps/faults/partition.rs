@@ -41,8 +41,16 @@ declare!(the_sentinels_are_cut_off: InjectsFault);
 #[when("the Sentinels are cut off from each other")]
 async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
     sentinels::monitor(world).await?;
+    let (roles, redis) = (world.stage.roles()?, world.stage.redis()?);
+    // The master then counts as down before anything happens to it.
+    let shares_pods = roles.sentinels.iter().any(|sentinel| sentinel.server.id.workload == redis.workload);
+    let verb = if shares_pods {
+        "is cut off, which also hides the master from the other Sentinels"
+    } else {
+        "is cut off from the other Sentinels"
+    };
     let sentinels = async |run: &Run| Ok(run.view().members.into_iter().filter(|member| member.is_sentinel).collect());
-    cut_among(world, Loss::Every, "is cut off from the other Sentinels", sentinels).await
+    cut_among(world, Loss::Every, verb, sentinels).await
 }
 
 declare!(packets_are_lost: InjectsFault);
