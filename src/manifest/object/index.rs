@@ -1,18 +1,18 @@
 //! Finds objects by name, kind or label without reading the whole set each time.
 
-use super::json::{map, text};
+use super::{
+    json::{map, text},
+    workload::{POD_INDEX, POD_NAME},
+};
 use crate::{
     base::root::Root,
     manifest::{ManifestSet, Object, ObjectKey, Workload, object::selector},
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::{
     collections::{HashMap, HashSet},
     sync::OnceLock,
 };
-
-/// The label by which a Service selects one pod of a StatefulSet. No template has it.
-pub(in crate::manifest) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
 /// Kind, namespace and name.
 type Key<'s> = (&'s str, &'s str, &'s str);
@@ -96,7 +96,7 @@ impl<'s> Index<'s> {
             "NetworkPolicy" => "/spec/podSelector/matchLabels",
             _ => "/spec/selector/matchLabels",
         };
-        let wanted = map(&selector.json, pointer).iter().filter(|(name, _)| *name != POD_NAME);
+        let wanted = map(&selector.json, pointer).iter().filter(|(name, _)| *name != POD_NAME && *name != POD_INDEX);
         let labels = wanted.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?))).map(Some).chain([None]);
         let with = |label| self.workloads.get(&(selector.namespace(), label)).map_or(&[][..], Vec::as_slice);
         labels.map(with).min_by_key(|workloads| workloads.len()).unwrap_or_default()
@@ -109,19 +109,25 @@ impl<'s> Index<'s> {
     }
 }
 
-/// Whether a Service leads to pods of the workload, or to one of them by its name.
+/// Whether a Service leads to pods of the workload, or to one of them by its name or index.
 pub(crate) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
-    let Some(mut wanted) = service.at("/spec/selector").and_then(Value::as_object).cloned() else { return false };
-    if let Some(pod) = wanted.remove(POD_NAME) {
-        let set = pod.as_str().and_then(|pod| pod.rsplit_once('-')).map(|(set, _)| set);
-        if workload.object.kind() != "StatefulSet" || set != Some(workload.object.name()) {
-            return false;
-        }
-        if wanted.is_empty() {
-            return true;
-        }
+    selector::selects(&service.json["spec"]["selector"], workload.labels()) || single_pod(service, workload).is_some()
+}
+
+/// The labels of the pod of a StatefulSet that a Service selects by its name or index.
+pub(in crate::manifest) fn single_pod(service: &Object, workload: &Workload<'_>) -> Option<Map<String, Value>> {
+    let wanted = map(&service.json, "/spec/selector");
+    let selects_one = wanted.contains_key(POD_NAME) || wanted.contains_key(POD_INDEX);
+    if !selects_one || workload.object.kind() != "StatefulSet" {
+        return None;
     }
-    selector::selects(&Value::Object(wanted), workload.labels())
+
+    // A name shows which StatefulSet is meant, even if it does not have that pod yet.
+    let pods = match wanted.get(POD_NAME) {
+        Some(name) => vec![workload.labels_of_pod(name.as_str()?.rsplit_once('-')?.1.parse().ok()?)],
+        None => workload.pod_labels(),
+    };
+    pods.into_iter().find(|labels| selector::holds(wanted, labels))
 }
 
 #[cfg(test)]

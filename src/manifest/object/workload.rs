@@ -4,6 +4,10 @@ use super::{json, pointer};
 use crate::manifest::{ImageRef, ManifestSet, Object};
 use serde_json::{Map, Value, json};
 
+/// The labels by which a Service selects one pod of a StatefulSet. No template has them.
+pub(in crate::manifest) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+pub(super) const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
+
 /// An object with a pod template, or a pod.
 #[derive(Clone, Copy, Debug)]
 pub struct Workload<'s> {
@@ -66,13 +70,15 @@ impl<'s> Workload<'s> {
 
         let first = self.object.at("/spec/ordinals/start").and_then(Value::as_u64).unwrap_or(0);
         let count = self.replicas().unwrap_or(1).clamp(1, MOST_PODS);
-        let mut all = Vec::new();
-        for ordinal in first..first.saturating_add(count) {
-            labels.insert("statefulset.kubernetes.io/pod-name".into(), format!("{name}-{ordinal}").into());
-            labels.insert("apps.kubernetes.io/pod-index".into(), ordinal.to_string().into());
-            all.push(labels.clone());
-        }
-        all
+        (first..first.saturating_add(count)).map(|ordinal| self.labels_of_pod(ordinal)).collect()
+    }
+
+    /// The labels of one pod of a StatefulSet.
+    pub(super) fn labels_of_pod(&self, ordinal: u64) -> Map<String, Value> {
+        let mut labels = self.labels().clone();
+        labels.insert(POD_NAME.into(), format!("{}-{ordinal}", self.object.name()).into());
+        labels.insert(POD_INDEX.into(), ordinal.to_string().into());
+        labels
     }
 
     /// How many pods it asks for: 1 where nothing is written, and for a pod and each run of a job; `None` for one a node.

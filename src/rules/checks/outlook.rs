@@ -250,7 +250,9 @@ fn reach(facts: &Facts<'_>, object: &Object, is_exposed: bool) -> (Vec<String>, 
             None => "no client in these files names it".into(),
         });
     }
-    let mut services = server.services.iter().filter_map(|service| facts.set.get(&service.key));
+    let of_pods = server.pod_services(facts.set);
+    let services = server.services.iter().chain(of_pods.iter().map(|(_, service)| service));
+    let mut services = services.filter_map(|service| facts.set.get(&service.key));
     let is_published = services.any(|service| matches!(service.str_at("/spec/type"), Some("LoadBalancer" | "NodePort")));
     let is_on_host = (object.is_on_host() || facts.value("hostNetwork") == Some(&Value::Bool(true))) && facts.known("bind", "") == Some("");
     parts.extend((is_exposed || is_published || is_on_host || object.open_port().is_some()).then(|| "open to other machines".to_owned()));

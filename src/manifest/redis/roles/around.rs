@@ -3,7 +3,11 @@
 use super::Tls;
 use crate::manifest::{
     Index, Object, ObjectKey, Workload,
-    object::{index::POD_NAME, selector, workload::number},
+    object::{
+        index::single_pod,
+        selector,
+        workload::{POD_NAME, number},
+    },
 };
 use serde_json::{Map, Value};
 
@@ -42,14 +46,12 @@ pub(super) fn services(set: &Index<'_>, workload: &Workload<'_>, port: u16, tls:
 }
 
 impl super::Server {
-    /// The Services that select one pod of its StatefulSet by name, each with that pod.
+    /// The Services that select one pod of its StatefulSet by its name or index, each with that pod.
     pub(crate) fn pod_services(&self, set: &Index<'_>) -> Vec<(String, ServicePort)> {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else { return Vec::new() };
-        let named = set.selectors("Service", &workload).filter_map(|service| service.json["spec"]["selector"][POD_NAME].as_str());
         let (mut found, (port, tls)) = (Vec::new(), self.entrance());
-        for pod in named.filter(|pod| pod.rsplit_once('-').is_some_and(|(name, _)| name == self.id.workload.name)) {
-            let mut labels = workload.labels().clone();
-            labels.insert(POD_NAME.into(), pod.into());
+        for labels in set.selectors("Service", &workload).filter_map(|service| single_pod(service, &workload)) {
+            let pod = labels[POD_NAME].as_str().unwrap_or_default();
             let services = services_by_labels(set, &workload, &labels, port, tls.is_some()).into_iter();
             found.extend(services.filter(|service| !self.services.contains(service)).map(|service| (pod.to_owned(), service)));
         }

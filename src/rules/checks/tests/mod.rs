@@ -116,10 +116,15 @@ fn an_acl_file_overrides_the_password(#[case] users: &str, #[case] is_open: bool
 }
 
 #[rstest::rstest]
-#[case("redis-0", true)]
-#[case("other-0", false)]
-fn a_node_port_may_select_one_pod_by_its_name(#[case] pod: &str, #[case] is_exposed: bool) {
-    let set = set(&format!("service: {{type: NodePort, selector: {{statefulset.kubernetes.io/pod-name: {pod}}}}}"));
+#[case("statefulset.kubernetes.io/pod-name: redis-0", true)]
+#[case("statefulset.kubernetes.io/pod-name: other-0", false)]
+#[case("apps.kubernetes.io/pod-index: '0'", true)]
+#[case("apps.kubernetes.io/pod-index: '0', app: redis", true)]
+#[case("apps.kubernetes.io/pod-index: '0', statefulset.kubernetes.io/pod-name: redis-0", true)]
+#[case("apps.kubernetes.io/pod-index: '0', app: other", false)]
+#[case("apps.kubernetes.io/pod-index: '1', app: redis", false)]
+fn a_node_port_may_select_one_pod_by_its_name_or_index(#[case] selector: &str, #[case] is_exposed: bool) {
+    let set = set(&format!("service: {{type: NodePort, selector: {{{selector}}}}}"));
     assert_eq!(findings(&set).iter().any(|finding| finding.id == "exposed-without-password"), is_exposed);
 }
 
