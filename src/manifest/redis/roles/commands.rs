@@ -62,6 +62,11 @@ impl Script {
         commands
     }
 
+    /// The path and content of each file that a container mounts from the manifests. It may be a program in any language.
+    pub(crate) fn mounted_texts(set: &Index<'_>, container: &Container<'_>) -> Vec<(String, String)> {
+        mounted::files(set, container).into_iter().map(|file| (file.path, file.content)).collect()
+    }
+
     fn read(set: &Index<'_>, links: &ServiceLinks<'_>, container: &Container<'_>, written: &mut Written) -> Self {
         let guard = Guard::default();
         let environment = environment::variables_within(&guard, set, container);

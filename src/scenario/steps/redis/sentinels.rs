@@ -6,7 +6,7 @@ use crate::{
         wait::{Look, Until},
     },
     plan::spec::declare,
-    scenario::steps::{Failure, Premise, Step, World, stage::obstacles::missing_image, survival::diagnose},
+    scenario::steps::{Failure, Premise, Step, World, later_loss, stage::obstacles::missing_image, survival::diagnose},
     survival::{
         replies,
         run::{Goal, Run},
@@ -116,7 +116,7 @@ pub(in crate::scenario::steps) async fn each_has(world: &mut World, run: &Run, l
     }
     Failure::all(failures)?;
     world.stage.note(format!("each of {} Redis has all {} acknowledged writes", all.len(), ledger.acknowledged()));
-    Ok(())
+    Box::pin(later_loss::qualify_deletions(world)).await
 }
 
 declare!(one_is_master: IgnoresData);

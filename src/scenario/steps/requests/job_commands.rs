@@ -1,8 +1,11 @@
 //! Asks Redis what became of the commands of a job. Its script may discard what `redis-cli` prints.
 
 use crate::{
-    manifest::{Index, ObjectKey, Workload, roles::Command},
-    scenario::steps::{Step, World, caveat, words},
+    manifest::{
+        Index, ObjectKey, Workload,
+        roles::{Command, Script, Server},
+    },
+    scenario::steps::{Step, World, caveat, later_loss::is_for_another_redis, words},
     survival::run::CommandStats,
 };
 use std::collections::BTreeSet;
@@ -14,33 +17,45 @@ const UNCOUNTED: [&str; 8] = ["auth", "cluster", "hello", "info", "ping", "role"
 pub(super) struct JobCommands {
     job: ObjectKey,
     names: BTreeSet<String>,
-    before: CommandStats,
+    /// `None` if Redis could not be asked.
+    before: Option<CommandStats>,
 }
 
 impl JobCommands {
-    /// `None` if the job has no such commands, or Redis cannot be asked.
+    /// `None` if the job has no such commands, or sends them to another Redis.
     pub(super) async fn watch(world: &World, job: &ObjectKey) -> Step<Option<Self>> {
         let set = world.stage.set()?;
-        let commands = set.get(job).and_then(Workload::of).map(|workload| Index::of(&set).commands(&workload)).unwrap_or_default();
+        let (Some(workload), Some(run)) = (set.get(job).and_then(Workload::of), world.engine.run.clone()) else { return Ok(None) };
+        let index = Index::of(&set);
+        let roles = world.stage.roles()?;
+        let own: Vec<&Server> = run.deployment.servers.iter().map(|server| &server.role).collect();
+
+        let containers = workload.containers().filter(|container| !is_for_another_redis(&index, container, &own, &roles));
+        let commands: Vec<Command> = containers.flat_map(|container| Script::all_commands(&index, &container)).collect();
         let names: BTreeSet<String> = commands.iter().filter(|command| command.is_redis_cli()).filter_map(name_in).collect();
-        let Some(run) = world.engine.run.clone().filter(|_| !names.is_empty()) else { return Ok(None) };
-        Ok(run.command_stats().await?.map(|before| Self { job: job.clone(), names, before }))
+        if names.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Self { job: job.clone(), names, before: run.command_stats().await? }))
     }
 
     /// For a job that succeeded and logged no error.
     pub(super) async fn qualify_success(self, world: &mut World) -> Step {
         let Self { job, names, before } = self;
+        let Some(before) = before else {
+            let reason = format!("{job} exits with 0, and Redis could not be asked whether it ran its commands");
+            caveat::add(world, format!("perhaps without the commands of {}", job.name), reason);
+            return Ok(());
+        };
         let Some(run) = world.engine.run.clone() else { return Ok(()) };
         let Some(after) = run.command_stats().await? else { return Ok(()) };
         let counts: Option<Vec<_>> = names.iter().map(|name| Some((name.to_uppercase(), after.since(&before, name)?))).collect();
         let Some(counts) = counts else { return Ok(()) };
 
-        let is_watched = |key: &ObjectKey| run.deployment.servers.iter().any(|server| server.role.id.workload == *key);
-        let has_other_redis = world.stage.roles()?.redis.iter().any(|redis| !is_watched(&redis.server.id.workload));
         if let Some((name, _)) = counts.iter().find(|(_, count)| count.failed > 0 && count.succeeded == 0) {
             let reason = format!("{job} exits with 0, and Redis answered each {name} with an error meanwhile; call `redis-cli -e`");
             caveat::add(world, format!("although Redis refused {name}"), reason);
-        } else if !has_other_redis && counts.iter().all(|(_, count)| count.succeeded == 0) {
+        } else if counts.iter().all(|(_, count)| count.succeeded == 0) {
             let names: Vec<&str> = counts.iter().map(|(name, _)| name.as_str()).collect();
             let reason = format!("{job} exits with 0, and Redis ran no {} meanwhile", names.join(" or "));
             caveat::add(world, format!("although Redis ran no command of {}", job.name), reason);

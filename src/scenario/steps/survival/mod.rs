@@ -14,7 +14,7 @@ use crate::{
     manifest::{Object, roles},
     plan::spec::declare,
     report::evidence::Evidence,
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, Step, World, later_loss},
     survival,
     survival::{
         Event, injectors,
@@ -175,7 +175,7 @@ async fn no_write_is_lost(world: &mut World) -> Step {
             format!("the last {} acknowledged writes are lost ({} ms){allowed}", writes.lost, writes.lost_ms)
         }
         None if checked.lost > 0 => format!("{} of {} acknowledged writes are lost", checked.lost, checked.acknowledged),
-        None => return Ok(()),
+        None => return Box::pin(later_loss::qualify_deletions(world)).await,
     };
     Err(diagnose::lost(world, &run, seen).await)
 }
