@@ -43,7 +43,7 @@ apiVersion: v1
 kind: Service
 metadata: {name: redis, namespace: shop}
 spec: {clusterIP: None, selector: {app: redis}, ports: [{port: 6379}]}
---- # sentinels: quorum; another line
+--- # sentinels: quorum; two more lines
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: sentinel, namespace: shop}
@@ -64,6 +64,7 @@ spec:
               echo sentinel resolve-hostnames yes > /tmp/s.conf
               echo sentinel monitor main redis-0.redis 6379 $1 >> /tmp/s.conf
               echo $2 >> /tmp/s.conf
+              echo $3 >> /tmp/s.conf
               exec redis-sentinel /tmp/s.conf
 --- # pod: name; image; fields of the container; the file /conf/main.conf
 apiVersion: v1
@@ -105,6 +106,18 @@ spec:
       template:
         metadata: {labels: {tier: back}}
         spec: {restartPolicy: Never, containers: [{name: main, image: "redis:7.0", command: [sh, -c, "$1"]}]}
+--- # scheduled_client: no arguments
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: cleanup, namespace: shop}
+spec:
+  schedule: "@yearly"
+  jobTemplate:
+    spec:
+      template:
+        spec:
+          restartPolicy: Never
+          containers: [{name: main, image: example.invalid/app, env: [{name: REDIS_URL, value: "redis://redis:6379"}]}]
 --- # service: name; fields
 {apiVersion: v1, kind: Service, metadata: {name: $1, namespace: shop}, spec: {$2}}
 --- # public: selector; port
@@ -198,3 +211,24 @@ metadata: {name: public-1, namespace: shop, labels: {kubernetes.io/service-name:
 addressType: FQDN
 endpoints: [{addresses: [$1]}]
 ports: [{port: 6379}]
+--- # deployed: strategy; arguments; commands before Redis
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: redis, namespace: shop}
+spec:
+  strategy: {$1}
+  selector: {matchLabels: {app: redis}}
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      containers:
+        - name: redis
+          image: redis:7.0
+          command: [sh, -c, "$3 exec redis-server $2"]
+          readinessProbe: {exec: {command: [redis-cli, ping]}, initialDelaySeconds: 2, periodSeconds: 1}
+          volumeMounts: [{name: data, mountPath: /data}]
+      volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, namespace: shop}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}

@@ -85,7 +85,7 @@ fn a_check_of_a_run_holds_only_where_its_english_is_true(
 #[rstest]
 #[ignore = "slow: injects a fault for each line, and waits in real time"]
 fn a_check_after_a_fault_holds_only_where_its_english_is_true(
-    #[values("later", "listeners", "clocks", "probes", "budgets", "partitions")] group: &str,
+    #[values("later", "listeners", "clocks", "probes", "budgets", "partitions", "storage", "rollouts", "failovers")] group: &str,
 ) {
     run_group(group);
 }
