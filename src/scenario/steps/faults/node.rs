@@ -51,6 +51,11 @@ fn require_evictable_pods(world: &World) -> Step {
 async fn the_replacement_is_pending(world: &mut World) -> Step {
     let (run, redis) = (world.run().await?, world.stage.redis()?);
     let old = last_victim(&run)?;
+    if !redis.role.data.volume.outlives_the_pod() {
+        let seen = format!("{} keeps its data on no volume that outlives the pod, so no volume holds up a new pod", old.pod);
+        return Err(Failure::violated_at(redis.role.data.place.clone(), seen).titled("the volume of Redis is not bound to its node"));
+    }
+
     let poll = || async {
         let view = run.poll().await?;
         for member in view.members.iter().filter(|member| member.workload == old.workload) {

@@ -168,7 +168,9 @@ async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
         Failure::violated_at(redis.role.data.place.clone(), format!("Redis mounts no claim at {}", redis.role.data.dir))
             .titled("no claim holds the data directory of Redis")
     };
-    await_pending(world, &[redis.claim().ok_or_else(missing)?]).await
+    let claim = redis.claim().ok_or_else(missing)?;
+    // Without the quotes, the name could be part of another claim's name or of the scheduler's own words.
+    await_pending(world, &[format!("\"{claim}\"").as_str()]).await
 }
 
 /// Waits for a Redis pod that the scheduler refuses with one of these texts.

@@ -13,7 +13,10 @@ use crate::{
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World, caveat,
-        stage::{live::volume_at, names},
+        stage::{
+            live::{restarts, volume_at},
+            names,
+        },
     },
     survival::{replies, traffic::Endpoint, wordings::Logged},
     targets::Target,
@@ -283,6 +286,12 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
         return Ok(());
     }
     let container = world.stage.redis_container().await?;
+    let pod = world.stage.redis_pod().await?;
+    let run = world.run().await?;
+    let is_new_pod = run.observation.borrow().before.view.members.iter().all(|member| member.uid != json::text(&pod, "/metadata/uid"));
+    if is_new_pod && restarts(&pod, &container.container) == 0 {
+        return Err(Failure::skipped("the log of the shutdown is gone with the old pod; to keep the pod, write: When Redis is terminated"));
+    }
     let poll = async |target: &dyn Target| {
         Ok(target.logs(&container, true).await.map_or_else(|error| Look::NotYet(error.to_string()), Look::Ready))
     };

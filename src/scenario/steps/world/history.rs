@@ -123,7 +123,7 @@ fn longest_loss(outages: &[Outage], comparison: &Comparison, clock: &Clock) -> O
 }
 
 /// Whether every write that was acknowledged before the fault is lost.
-fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -> bool {
+pub(in crate::scenario::steps) fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -> bool {
     let acknowledged = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault_unix_ns).count();
     let lost = comparison.missed_unix_ns.iter().filter(|at| **at < fault_unix_ns).count();
     comparison.is_lost() || (lost > 0 && lost == acknowledged)
