@@ -232,3 +232,46 @@ spec:
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, namespace: shop}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}, spec: {selector: {app: redis}, ports: [{port: 6379}]}}
+--- # watcher: the user with which a fourth Sentinel logs in
+apiVersion: v1
+kind: Pod
+metadata: {name: watcher, namespace: shop}
+spec:
+  containers:
+    - name: sentinel
+      image: redis:7.0
+      command:
+        - sh
+        - -c
+        - |
+          until redis-cli -h redis-0.redis INFO replication | grep -q state=online; do sleep 0.2; done
+          echo sentinel resolve-hostnames yes > /tmp/s.conf
+          echo sentinel monitor main redis-0.redis 6379 2 >> /tmp/s.conf
+          echo sentinel auth-user main $1 >> /tmp/s.conf
+          echo sentinel auth-pass main made-up-71 >> /tmp/s.conf
+          exec redis-sentinel /tmp/s.conf
+--- # stored: kind; the volume of the data; fields of the pod; another volume
+apiVersion: apps/v1
+kind: $1
+metadata: {name: redis, namespace: shop}
+spec:
+  selector: {matchLabels: {app: redis}}
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      $3
+      containers: [{name: redis, image: "redis:7.0", volumeMounts: [{name: data, mountPath: /data}]}]
+      volumes: [{name: data, $2}, $4]
+--- # claim: name
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: $1, namespace: shop}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+--- # consumer: script
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: consumer, namespace: shop}
+spec:
+  selector: {matchLabels: {app: consumer}}
+  template:
+    metadata: {labels: {app: consumer}}
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers: [{name: main, image: busybox, command: [sh, -c, "$1"], env: [{name: REDIS_URL, value: "redis://redis:6379"}]}]

@@ -30,6 +30,9 @@ fn verify(steps: &str, parts: &str) -> Value {
 
     let mut program = Command::new(env!("CARGO_BIN_EXE_redis-conformance"));
     program.args(["verify", "own", "--guarantee", "A-1", "--format", "json"]).env("REDIS_CONFORMANCE_WITHOUT_REGISTRY", "1");
+    if steps.contains("its applications run") {
+        program.arg("--run-applications");
+    }
     let output = program.current_dir(&folder).output().expect("the program");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
     report["guarantees"][0].clone()
@@ -77,7 +80,7 @@ fn an_alert_waits_for_the_interval_of_its_group() {
 #[rstest]
 #[ignore = "slow: starts a deployment for each line"]
 fn a_check_of_a_run_holds_only_where_its_english_is_true(
-    #[values("access", "placement", "replicas", "nothing", "jobs", "tls")] group: &str,
+    #[values("access", "placement", "replicas", "nothing", "jobs", "tls", "memory")] group: &str,
 ) {
     run_group(group);
 }
@@ -85,7 +88,21 @@ fn a_check_of_a_run_holds_only_where_its_english_is_true(
 #[rstest]
 #[ignore = "slow: injects a fault for each line, and waits in real time"]
 fn a_check_after_a_fault_holds_only_where_its_english_is_true(
-    #[values("later", "listeners", "clocks", "probes", "budgets", "partitions", "storage", "rollouts", "failovers")] group: &str,
+    #[values(
+        "later",
+        "listeners",
+        "clocks",
+        "probes",
+        "budgets",
+        "partitions",
+        "storage",
+        "rollouts",
+        "failovers",
+        "volumes",
+        "applications",
+        "sentinels"
+    )]
+    group: &str,
 ) {
     run_group(group);
 }
