@@ -1,6 +1,6 @@
 //! The files that the scenarios of a system can read. An edit of one makes them run.
 
-use super::{digest::digest, version::Version};
+use super::{digest::digest, runbook::ShellFiles, version::Version};
 use crate::{
     manifest::{
         LoadOptions, compose, home_under,
@@ -17,25 +17,33 @@ use crate::{
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::PathBuf,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
 };
 
 /// The digest of each file, by its path from the top of the repository.
 pub(super) type Files = BTreeMap<PathBuf, String>;
 
-pub(super) fn files(subject: &Subject, version: &Version, of_runbook: &BTreeSet<PathBuf>) -> Files {
+pub(super) fn files(subject: &Subject, version: &Version, of_shell: &ShellFiles) -> Files {
     let is_readable = |file: &PathBuf| file.is_file() && subject.options.trust.admits_path(file);
     let mut files = Files::new();
-    let found = looked_up(subject, version).into_iter().chain(of_runbook.iter().cloned());
+    let found = looked_up(subject, version).into_iter().chain(of_shell.required.union(&of_shell.possible).cloned());
     for file in found.filter(|file| version.trust.is_inside(file)).filter(is_readable) {
         // In a runbook, a comment marks the block.
         let content = if is_manifest_name(&file) { meaning(&file) } else { fs::read(&file).ok() };
-        files.insert(version.portable(&normal(&file)).to_owned(), digest(content));
+        files.insert(version.portable(&normal(&file)).to_owned(), digest((content, is_executable(&file))));
+    }
+    for (file, running) in &of_shell.recipes {
+        files.insert(version.portable(&normal(file)).to_owned(), digest(running));
     }
     for file in named(subject, version).into_iter().filter(is_readable) {
-        files.insert(version.portable(&normal(&file)).to_owned(), digest(fs::read(&file).ok()));
+        files.insert(version.portable(&normal(&file)).to_owned(), digest((fs::read(&file).ok(), is_executable(&file))));
     }
     files
+}
+
+fn is_executable(file: &Path) -> bool {
+    file.metadata().is_ok_and(|about| about.permissions().mode() & 0o100 != 0)
 }
 
 /// The files that these variants are made from.

@@ -2,6 +2,7 @@
 
 mod applications;
 mod budget;
+mod called;
 mod charts;
 mod configs;
 mod diff;
@@ -18,6 +19,7 @@ mod moved;
 mod past;
 mod provides;
 mod races;
+mod recipes;
 mod releases;
 mod repaired;
 mod request;
@@ -27,6 +29,7 @@ mod schedule;
 mod set;
 mod sets;
 mod sharing;
+mod shell_words;
 mod side;
 mod state;
 mod stock;

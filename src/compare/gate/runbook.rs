@@ -1,25 +1,29 @@
-//! The procedures of a system's runbook, and the files of the repository that they use.
+//! The procedures of a system's runbook, and the files of the repository that they and other shell steps use.
 
-use super::version::Version;
+use super::{
+    called::{Used, used_by},
+    recipes::has_recipes,
+    version::Version,
+};
 use crate::{
     base::root::{Root, Under as _},
     manifest::{
         LoadOptions,
         inputs::{InputGraph, files_below},
         inventory::Candidate,
-        neighbourhood,
+        neighbourhood, normal,
     },
-    plan::spec::{Property, System},
+    plan::spec::{Property, Scenario, System},
     scenario::{
         case::Subject,
-        named_files::paths_of_command,
         runbook::Document,
         steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
     },
 };
 use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
 };
 
 /// A block of commands that a step can name.
@@ -46,82 +50,66 @@ pub(super) fn procedures(system: &System, root: &Root) -> Vec<Procedure> {
     all
 }
 
+fn scenarios(system: &System) -> impl Iterator<Item = &Arc<Scenario>> {
+    system.documents.iter().flat_map(|document| &document.guarantees).flat_map(|guarantee| &guarantee.scenarios)
+}
+
 fn ids_in_steps(system: &System) -> BTreeSet<&str> {
-    let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
-    let steps = guarantees.flat_map(|guarantee| &guarantee.scenarios).flat_map(|scenario| &scenario.steps);
-    let running = steps.filter(|step| Property::RunsRunbook.is_of(step));
+    let running = scenarios(system).flat_map(|scenario| &scenario.steps).filter(|step| Property::RunsRunbook.is_of(step));
     running.map(|step| Property::RunsRunbook.first_argument(step).unwrap_or(CERTIFICATE_PROCEDURE)).collect()
 }
 
-/// The files that the procedures of the steps name, and those that the folders which they apply are made from.
-pub(super) fn used_files(subject: &Subject, version: &Version, listing: &LoadOptions) -> BTreeSet<PathBuf> {
+/// The commands that the features run outside any pod.
+fn commands_in_steps(system: &System) -> Vec<&str> {
+    let mut commands = Vec::new();
+    for step in scenarios(system).flat_map(|scenario| &scenario.steps) {
+        if Property::RunsDocString.is_of(step) {
+            commands.extend(step.docstring.as_deref());
+        }
+        commands.extend(Property::RunsLocalCommand.first_argument(step));
+    }
+    commands
+}
+
+/// The files of a repository that the shell steps of a system may use.
+#[derive(Default)]
+pub(super) struct ShellFiles {
+    /// Those that they call, name or apply.
+    pub(super) required: BTreeSet<PathBuf>,
+    /// Scripts that only a computed name can lead to.
+    pub(super) possible: BTreeSet<PathBuf>,
+    /// Of each task runner's file, the part that runs.
+    pub(super) recipes: BTreeMap<PathBuf, String>,
+}
+
+pub(super) fn shell_files(subject: &Subject, version: &Version, listing: &LoadOptions) -> ShellFiles {
     let ids = ids_in_steps(&subject.system);
     let mut procedures = procedures(&subject.system, version.root());
     procedures.retain(|procedure| ids.contains(procedure.id.as_str()));
-
-    let mut named = BTreeSet::new();
-    let mut applied = Vec::new();
-    let mut files = BTreeSet::new();
-    for Procedure { script, runbook, .. } in procedures {
-        let paths = paths_outside_pods(&script);
-        for start in [runbook_root(&runbook), version.folder.join(subject.config.root())] {
-            files.extend(paths.iter().map(|path| start.join(path)));
-            applied.extend(applied_paths(&script).map(|path| start.join(path)));
-        }
-        named.extend(paths);
-    }
-    if named.is_empty() {
-        return files;
+    let mut commands = commands_in_steps(&subject.system);
+    commands.extend(procedures.iter().map(|procedure| procedure.script.as_str()));
+    if commands.is_empty() {
+        return ShellFiles::default();
     }
 
-    // A procedure may change its folder, so a script counts wherever it is.
-    let is_named_script = |file: &PathBuf| named.iter().any(|name| is_script_name(name) && file.ends_with(name));
-    files.extend(files_below(&version.top, version.root()).into_iter().filter(is_named_script));
+    let mut starts = vec![normal(&version.folder.join(subject.config.root()))];
+    starts.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
+    let mut of_repository = files_below(&version.top, version.root());
+    of_repository.retain(|file| !file.is_symlink() || file.is_file() && version.trust.is_inside(file));
+    let Used { mut scripts, data: mut required, applied, unnamed_scripts } = used_by(&commands, &starts, of_repository);
+    required.extend(scripts.keys().cloned());
 
-    applied.retain(|path| version.in_repository(path).is_some() && path.is_dir());
     let roots: Vec<PathBuf> = applied.iter().flat_map(|folder| Candidate::named(folder, listing).roots(listing)).collect();
-    let of_applied = InputGraph::within(&version.top, listing.clone()).inputs(&roots).files;
-    files.extend(of_applied.iter().map(|file| version.folder.join(file)));
+    if !roots.is_empty() {
+        let of_applied = InputGraph::within(&version.top, listing.clone()).inputs(&roots).files;
+        required.extend(of_applied.iter().map(|file| version.folder.join(file)));
+    }
 
     // Git names the target of a link as changed.
-    let targets: Vec<PathBuf> = files.iter().filter_map(|file| file.canonicalize().ok()).collect();
-    files.extend(targets);
-    files.retain(|file| version.in_repository(file).is_some() && file.is_file());
-    files
-}
-
-/// An absolute path cannot be one of the repository.
-fn paths_outside_pods(script: &str) -> BTreeSet<PathBuf> {
-    let words: Vec<&str> = script.split_whitespace().filter(|word| !word.starts_with('/')).collect();
-    paths_of_command(&words.join(" "))
-}
-
-/// The arguments of `-k` and `-f`.
-fn applied_paths(script: &str) -> impl Iterator<Item = PathBuf> {
-    let arguments = script.split_whitespace().zip(script.split_whitespace().skip(1));
-    arguments.filter(|(flag, _)| ["-k", "-f"].contains(flag)).flat_map(|(_, path)| paths_outside_pods(path))
-}
-
-fn is_script_name(name: &Path) -> bool {
-    name.extension().is_some_and(|extension| ["sh", "bash", "py", "lua"].iter().any(|known| extension == *known))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[rstest::rstest]
-    #[case("sh ops/restore.sh", true)]
-    #[case("sh \"$REPOSITORY_ROOT\"/ops/restore.sh; ls", true)]
-    #[case("kubectl exec redis-0 -- /ops/restore.sh", false)]
-    fn a_path_in_a_pod_is_no_file_of_the_repository(#[case] script: &str, #[case] is_named: bool) {
-        assert_eq!(paths_outside_pods(script).contains(Path::new("ops/restore.sh")), is_named);
-    }
-
-    #[test]
-    fn only_the_argument_of_a_flag_is_applied() {
-        let script = "test -s app\nkubectl apply -n mcp -k k8s/overlays/job\nkubectl apply -f ops/ -f -";
-        let paths: BTreeSet<PathBuf> = applied_paths(script).filter(|path| path != Path::new("-")).collect();
-        assert_eq!(paths, BTreeSet::from(["k8s/overlays/job".into(), "ops".into()]));
-    }
+    let targets: Vec<PathBuf> = required.iter().filter_map(|file| file.canonicalize().ok()).collect();
+    required.extend(targets);
+    required.retain(|file| version.in_repository(file).is_some() && file.is_file());
+    // The dependencies in a `package.json` run too.
+    scripts.retain(|file, _| has_recipes(file) && !file.ends_with("package.json"));
+    ShellFiles { required, possible: unnamed_scripts, recipes: scripts }
 }

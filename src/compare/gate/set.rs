@@ -79,6 +79,12 @@ impl Set {
         reads(&self.sources, file) || self.states.iter().flatten().any(|state| reads(&state.required_files, file))
     }
 
+    /// Whether only shell steps need this file, and find the same in both versions of it.
+    pub(super) fn is_same_for_steps(&self, file: &Path) -> bool {
+        let [before, after] = self.states.each_ref().map(|state| state.as_ref()?.files.get(file));
+        before == after && !reads(&self.sources, file)
+    }
+
     /// Whether its scenarios can read this file in either version.
     pub(super) fn may_read(&self, file: &Path) -> bool {
         self.states.iter().flatten().any(|state| state.files.contains_key(file))

@@ -56,7 +56,7 @@ pub(super) struct State {
     pub(super) has_guarantees: bool,
     /// The files that its scenarios can read.
     pub(super) files: Files,
-    /// The files that its variants are made from, and that its runbook uses.
+    /// The files that its variants are made from, and that its shell steps use.
     pub(super) required_files: BTreeSet<PathBuf>,
     /// The objects of the variants that they use.
     pub(super) variants: BTreeMap<String, Arc<ManifestSet>>,
@@ -147,10 +147,10 @@ impl State {
         let mut required_files = BTreeSet::new();
         let mut read_by_steps = None;
         if has_guarantees {
-            let of_runbook = runbook::used_files(subject, side.version, &side.listing);
+            let of_shell = runbook::shell_files(subject, side.version, &side.listing);
             let of_variants = inputs::of_variants(subject, &Vec::from_iter(variants.keys()), side.version, &side.listing).await;
-            files = inputs::files(subject, side.version, &of_runbook);
-            required_files = of_runbook.union(&of_variants).filter_map(|file| side.version.in_repository(file)).collect();
+            files = inputs::files(subject, side.version, &of_shell);
+            required_files = of_shell.required.union(&of_variants).filter_map(|file| side.version.in_repository(file)).collect();
             // Steps may read any object. Their features are compared scenario by scenario.
             read_by_steps = Some(digest((whole.with_annotated_lives().hashes(), &files, subject.config.read_by_steps(name))));
         }

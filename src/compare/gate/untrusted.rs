@@ -1,6 +1,6 @@
 //! Keeps a change from running its own programs on this machine: those come from the base.
 
-use super::{configs::keys_in, request::Request, set::Set, version::Version};
+use super::{called::has_shebang, configs::keys_in, recipes::has_recipes, request::Request, set::Set, version::Version};
 use crate::{
     base::trust::{Confinement, REMEDY, Trust},
     config_file::Config,
@@ -108,8 +108,15 @@ pub(super) fn hold_back_programs(
     let mut outdated = Vec::new();
     for path in changed {
         let (old, new) = (base.top.join(path), change.top.join(path));
-        let is_script = fs::read(&new).is_ok_and(|bytes| bytes.starts_with(b"#!"));
-        let is_data = path.extension().is_some_and(|extension| DATA.iter().any(|data| extension == *data)) && !is_script;
+        let is_script = has_shebang(&new);
+        let is_task_file = has_recipes(path) && sets.iter().any(|set| set.has_guarantees() && set.may_read(path));
+        if is_task_file && old.is_file() && sets.iter().all(|set| set.is_same_for_steps(path)) {
+            take_from_base(&old, &new).with_context(|| format!("{} cannot be taken from the base", path.display()))?;
+            continue;
+        }
+
+        let has_commands = is_script || is_task_file;
+        let is_data = path.extension().is_some_and(|extension| DATA.iter().any(|data| extension == *data)) && !has_commands;
         if is_data && !base.trust.is_named(path) {
             continue;
         }

@@ -7,6 +7,7 @@ const NODE_PORT: &str = "sed -i s/ClusterIP/NodePort/ base/redis/service.yaml";
 const EMPTY_DIR: &str = "sed -i '/persistentVolumeClaim:/{N;s/persistentVolumeClaim:.*/emptyDir: {}/}' base/redis-service.yaml";
 const LATE_ALERT: &str = "sed -i '0,/for: 5m/s//for: 50m/' base/monitoring/rules.yaml";
 const WRONG_PORT: &str = "sed -i s/8001/8009/ REDIS_DATABASE_PATTERN.md";
+const FAILING: &str = "echo false >ops/prepare.sh";
 const NO_OVERLAYS: &str = "rm -r overlays";
 
 /// Commits a copy of the examples after the edit `base`, and then the `change`. Both run in the folder of the manifests.
@@ -124,6 +125,25 @@ fn the_env_file_of_an_overlay_is_tested_as_the_change_has_it() {
 fn a_script_of_the_runbook_counts(#[case] script: &str, #[case] flags: &str, #[case] exit: i32, #[case] words: &str) {
     let base = format!("sed -i '/# runbook: restore/a sh {script}' README.md; cd ../..; mkdir ops; echo true >{script}");
     gate("mcp", &base, &format!("echo false >../../{script}"), &format!("--guarantee MCP-P14 {flags}")).is(exit, &[words]);
+}
+
+#[rstest]
+#[case::by_make("make prepare", FAILING, 4, "alters ops/prepare.sh")]
+#[case::by_a_pattern("for step in ops/p*; do sh $step; done", FAILING, 4, "alters ops/prepare.sh")]
+#[case::by_another_script("sh ops/outer.sh", FAILING, 4, "alters ops/prepare.sh")]
+#[case::its_mode("ops/prepare.sh", "chmod -x ops/prepare.sh", 4, "alters ops/prepare.sh")]
+#[case::its_recipe("make prepare", "sed -i s/ops.prepare.sh/x/ Makefile", 4, "alters Makefile")]
+#[case::its_recipe_in_json("npm run prepare", "sed -i s/true/false/ package.json", 4, "alters package.json")]
+#[case::but_not_another_recipe("make prepare", "sed -i s/ops.lint.sh/x/ Makefile", 0, "nothing that Redis needs has changed")]
+#[case::and_one_that_no_name_leads_to_is_not_green("sh ops/outer.sh", "echo false >ops/lint.sh", 0, "the base's version of ops/lint.sh")]
+#[case::unless_it_calls_none("true", "echo false >ops/lint.sh", 0, "nothing that Redis needs has changed")]
+fn a_script_that_the_runbook_reaches_counts(#[case] command: &str, #[case] change: &str, #[case] exit: i32, #[case] words: &str) {
+    let base = format!(
+        r#"sed -i '/# runbook: restore/a {command}' README.md; cd ../..; mkdir ops; echo true | tee ops/lint.sh >ops/prepare.sh
+          echo 'sh ops/prepare.sh' >ops/outer.sh; printf 'lint:\n\tsh ops/lint.sh\nprepare:\n\tsh ops/prepare.sh\n' >Makefile
+          chmod +x ops/prepare.sh; printf '%s\n' {{ '"prepare": "true"' }} >package.json"#
+    );
+    gate("mcp", &base, &format!("cd ../..; {change}"), "--guarantee MCP-P14").is(exit, &[words]);
 }
 
 #[rstest]
