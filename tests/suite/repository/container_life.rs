@@ -112,17 +112,21 @@ fn a_variable_for_a_stopped_service_earns_no_plain_tick(#[case] assignment: &str
     assert!(!answer.output.contains("the variable REDIS_PASSWORD"), "{}", answer.output);
 }
 
-#[test]
+#[rstest]
+#[case::alone("./s/a.conf:/s/a.conf", 1, 0, "writes into the bound file /s/a.conf")]
+#[case::in_its_folder("./s:/s", 1, 0, "writes into the bound file /s/a.conf")]
+#[case::in_a_shared_folder("./s:/s", 2, 4, "several Sentinels rewrite the bound file /s/a.conf")]
 #[ignore = "slow: runs Sentinels"]
-fn a_tick_says_that_down_resets_the_bound_file_of_a_sentinel() {
-    let watch = "  watch: {image: 'redis:7.0', volumes: ['./a.conf:/s/a.conf'], entrypoint: redis-server, command: /s/a.conf --sentinel}";
+fn a_sentinel_gets_a_copy_of_its_bound_file(#[case] volume: &str, #[case] scale: u8, #[case] exit: i32, #[case] words: &str) {
+    let start = "entrypoint: redis-server, command: /s/a.conf --sentinel";
+    let watch = format!("  watch: {{image: 'redis:7.0', scale: {scale}, volumes: ['{volume}'], {start}}}");
     let fixed = set("sentinel-of-a-fixed-address");
     let (servers, _) = fixed.split_once("  watch:").expect("its Sentinel");
     let compose = format!("{servers}{watch}\nnetworks: {{default: {{ipam: {{config: [{{subnet: 10.213.9.0/24}}]}}}}}}\n");
     let script = commands("docker compose down\ndocker compose up -d");
     let repository = project(&compose, &format!("Given Redis runs\n{script}\nThen Redis is ready within 60 seconds"));
-    repository.write(&[("a.conf", "sentinel monitor main 10.213.9.10 6379 1\n")]);
-    repository.run("verify own --guarantee OWN-1 --format json").is(0, &["writes into the bound file /s/a.conf"]);
+    repository.write(&[("s/a.conf", "sentinel monitor main 10.213.9.10 6379 1\n")]);
+    repository.run("verify own --guarantee OWN-1 --format json").is(exit, &[words]);
 }
 
 #[test]

@@ -332,6 +332,12 @@ impl Project {
                 set.settle();
             }
         }
+        for sentinel in &roles.sentinels {
+            if let Some(claim) = storage::claim_for_sentinel_folder(&mut set, sentinel, &roles.sentinels) {
+                set.objects.push(claim);
+                set.settle();
+            }
+        }
         set.remarks.extend(set.objects.iter().flat_map(Object::remarks_on_ignored_fields));
         Ok((set, untested))
     }

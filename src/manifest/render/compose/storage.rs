@@ -14,7 +14,7 @@ use crate::{
             json::{list, map, text},
             pointer,
         },
-        redis::roles::{Redis, Volume},
+        redis::roles::{Redis, Sentinel, Server, Volume},
     },
 };
 use serde_json::{Value, json};
@@ -185,28 +185,51 @@ fn claim(name: &str, place: &Place) -> Object {
 
 /// Where Redis writes into a mounted folder that has other files too, replaces that mount by a claim with copies of them. Gives the claim.
 pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Option<Object> {
-    let (volumes, data) = (format!("{POD}/volumes"), &redis.data);
-    let deployment = set.get(&redis.server.id.workload)?;
-    let from = deployment.at(&data.mount).filter(|mount| mount["readOnly"] == false)?["name"].clone();
+    let below = Path::new(&redis.data.dir).strip_prefix(&redis.data.mount_path).ok()?;
+    let last = format!("mkdir -p {}", shlex::try_quote(&format!("/to/{}", below.display())).ok()?);
+    claim_with_copies(set, &redis.server, &redis.data.mount, last, &redis.data.place)
+}
+
+/// The same for the folder of a Sentinel's config file, which it rewrites. Sentinels that share the file are not tested.
+pub(super) fn claim_for_sentinel_folder(set: &mut ManifestSet, sentinel: &Sentinel, all: &[Sentinel]) -> Option<Object> {
+    let server = &sentinel.server;
+    let file = server.config.files.first()?;
+    let is_its_folder = |mount: &Value| Path::new(file).parent() == Some(Path::new(text(mount, "/mountPath")));
+    let deployment = set.get(&server.id.workload)?;
+    let (mount, _) = deployment.items_at(MOUNTS).find(|(_, mount)| is_its_folder(mount))?;
+    let place = deployment.place_of(&mount);
+    let claim = claim_with_copies(set, server, &mount, "chmod -R a+w /to".to_owned(), &place)?;
+
+    let deployment = set.objects.iter_mut().find(|object| object.key() == server.id.workload)?;
+    deployment.places.insert(format!("{COPIED}{file}"), place.clone());
+    let source = |one: &Sentinel| one.monitors.first().map(|monitor| monitor.place.file.clone());
+    if server.replicas > Some(1) || all.iter().filter(|other| source(other) == source(sentinel)).count() > 1 {
+        let reason =
+            format!("several Sentinels rewrite the bound file {file}, and here each would get a copy; give each a file of its own");
+        deployment.set_obstacle(place, reason);
+    }
+    Some(claim)
+}
+
+/// `None` unless the mount is a writable folder of the project. `last` runs after the copying.
+fn claim_with_copies(set: &mut ManifestSet, server: &Server, mount: &str, last: String, place: &Place) -> Option<Object> {
+    let volumes = format!("{POD}/volumes");
+    let deployment = set.get(&server.id.workload)?;
+    let from = deployment.at(mount).filter(|mount| mount["readOnly"] == false)?["name"].clone();
     let name = list(&deployment.json, &volumes).iter().find(|volume| volume["name"] == from)?["configMap"]["name"].as_str()?.to_owned();
     let files = set.of_kind("ConfigMap").find(|files| files.name() == name)?;
     let mut script: Vec<String> = map(&files.json, "/data").keys().map(|key| format!("cp /from/{key} /to/{key}")).collect();
-    let below = Path::new(&data.dir).strip_prefix(&data.mount_path).ok()?;
-    script.push(format!("mkdir -p {}", shlex::try_quote(&format!("/to/{}", below.display())).ok()?));
+    script.push(last);
     let copy = json!({
-        "name": "copy-data", "image": deployment.at(&format!("{}/image", redis.server.id.pointer)), "command": ["sh", "-ec", script.join("\n")],
+        "name": "copy-data", "image": deployment.at(&format!("{}/image", server.id.pointer)), "command": ["sh", "-ec", script.join("\n")],
         "volumeMounts": [{ "name": from, "mountPath": "/from" }, { "name": "data", "mountPath": "/to" }],
     });
-    let deployment = set.objects.iter_mut().find(|object| object.key() == redis.server.id.workload)?;
-    append(deployment, &format!("{POD}/initContainers"), copy, &data.place);
-    append(
-        deployment,
-        &volumes,
-        json!({ "name": "data", "persistentVolumeClaim": { "claimName": format!("folder-{name}") } }),
-        &data.place,
-    );
-    pointer::set(&mut deployment.json, &format!("{}/name", data.mount), json!("data"));
-    Some(claim(&format!("folder-{name}"), &data.place))
+
+    let deployment = set.objects.iter_mut().find(|object| object.key() == server.id.workload)?;
+    append(deployment, &format!("{POD}/initContainers"), copy, place);
+    append(deployment, &volumes, json!({ "name": "data", "persistentVolumeClaim": { "claimName": format!("folder-{name}") } }), place);
+    pointer::set(&mut deployment.json, &format!("{mount}/name"), json!("data"));
+    Some(claim(&format!("folder-{name}"), place))
 }
 
 /// The set with a claim for each anonymous volume: `docker compose up` passes those on to the container that it creates again.
