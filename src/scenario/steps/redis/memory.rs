@@ -282,6 +282,11 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
 async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
     let pressure = pressure(world)?;
     let policy = || world.stage.place_of_setting(&POLICY);
+    if let Some((reason, count)) = pressure.refused.refused.iter().next() {
+        let why =
+            format!("{count} writes were refused ({reason}), so a short stream proves nothing; check that with: Then no write was refused");
+        return Err(Failure::skipped(why));
+    }
     refused_none(pressure).map_err(|failure| failure.pointing_to(policy()))?;
     pressure.suffices().map_err(|failure| failure.pointing_to(policy()))?;
     if pressure.torn > 0 {
