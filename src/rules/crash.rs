@@ -234,7 +234,7 @@ spec:
         let workload = set.get(&roles.redis[0].server.id.workload).expect("the service");
 
         let obstacle = Obstacle { words: error.to_owned(), missing: false, ending: Some(container.to_owned()) };
-        let applied = Applied::default();
+        let applied = Applied { pulled: ["redis:7".to_owned()].into(), ..Applied::default() };
         let failed = FailedPod { workload, roles: &roles, applied: &applied, obstacle: &obstacle, log: end_of(log) };
         assert_eq!(matches!(failed.diagnose(), Diagnosis::NoTools { .. }), is_ours);
     }
