@@ -9,7 +9,6 @@ use crate::{
         redis::sentinels,
         survival::{diagnose, unless_stalled},
         words,
-        world::history::is_total_loss,
     },
     survival::{
         effect::has_ended,
@@ -323,9 +322,8 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
     };
     let ends: Vec<u64> = old.iter().filter_map(last_of).collect();
     let is_last = |at: &&u64| ends.iter().any(|end| end.checked_sub(**at).is_some_and(|gap| Duration::from_nanos(gap) <= alone));
-    let is_total = world.faults_unix_ns().first().is_some_and(|fault| is_total_loss(&ledger, &comparison, *fault));
     match comparison.missed_unix_ns.iter().filter(|at| !is_last(at)).count() {
-        0 if is_total => Err(Failure::skipped(
+        0 if world.has_lost_all(&ledger, &comparison) => Err(Failure::skipped(
             "all writes from before the fault are lost, but all were recent; add before the fault: And clients have written keys",
         )),
         0 => Ok(()),

@@ -45,6 +45,11 @@ impl World {
         Some(History { contents: self.fault.contents.clone(), ..seen.history()? })
     }
 
+    /// Whether every write that was acknowledged before the first fault is lost.
+    pub(in crate::scenario::steps) fn has_lost_all(&self, ledger: &Ledger, comparison: &Comparison) -> bool {
+        self.faults_unix_ns().first().is_some_and(|fault| is_total_loss(ledger, comparison, *fault))
+    }
+
     /// The longest outage of the faults that began at these times.
     pub(in crate::scenario::steps) fn longest_outage(&self, run: &Run, faults_unix_ns: &[u64]) -> Option<Outage> {
         longest(&outages_since(self, run, faults_unix_ns)).cloned()
@@ -123,7 +128,7 @@ fn longest_loss(outages: &[Outage], comparison: &Comparison, clock: &Clock) -> O
 }
 
 /// Whether every write that was acknowledged before the fault is lost.
-pub(in crate::scenario::steps) fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -> bool {
+fn is_total_loss(ledger: &Ledger, comparison: &Comparison, fault_unix_ns: u64) -> bool {
     let acknowledged = ledger.writes.iter().filter(|write| write.is_acknowledged() && write.answered_unix_ns < fault_unix_ns).count();
     let lost = comparison.missed_unix_ns.iter().filter(|at| **at < fault_unix_ns).count();
     comparison.is_lost() || (lost > 0 && lost == acknowledged)
