@@ -36,5 +36,6 @@ async fn the_file_is_rewritten(world: &mut World) -> Step {
     let most = written * 3 / 4;
     let what = format!("an append-only file of at most {most} of the {written} bytes that were written");
     let rewritten = await_info(world, Duration::from_secs(20), &what, "aof_current_size", |size| size <= most).await;
-    rewritten.map_err(|failure| failure.pointing_to(world.stage.place_of_setting(&["auto-aof-rewrite-percentage"])))
+    let place = world.stage.place_of_setting(&["auto-aof-rewrite-percentage"]);
+    rewritten.map_err(|failure| failure.pointing_to(place).titled_if_violated("the append-only file keeps growing and is not rewritten"))
 }
