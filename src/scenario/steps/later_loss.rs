@@ -13,6 +13,8 @@ use crate::{
 const FLUSHING: [&str; 2] = ["flushall", "flushdb"];
 const LISTING: [&str; 5] = ["keys", "scan", "scan_each", "scan_iter", "scaniterator"];
 const REMOVING: [&str; 5] = ["del", "delete", "expire", "pexpire", "unlink"];
+/// Programs that run an application's code.
+const RUNTIMES: [&str; 10] = ["bundle", "dotnet", "java", "node", "npm", "perl", "php", "python", "rake", "ruby"];
 
 pub(super) async fn qualify_kept_writes(world: &mut World) -> Step {
     qualify_deletions(world).await?;
@@ -40,7 +42,7 @@ pub(super) async fn qualify_deletions(world: &mut World) -> Step {
             if !is_for_another_redis(&index, &container, &own, &roles) {
                 deletions.push(reason);
             }
-        } else if own.iter().any(|server| has_address_of(&container, server, &roles)) && !commands.iter().any(Command::is_redis_cli) {
+        } else if own.iter().any(|server| is_unread_client(&index, &container, &commands, server, &roles)) {
             name_unread_client(world, &container);
         }
     }
@@ -66,17 +68,40 @@ fn name_unread_client(world: &mut World, container: &Container<'_>) {
 pub(super) fn is_for_another_redis(index: &Index<'_>, container: &Container<'_>, own: &[&Server], roles: &Roles) -> bool {
     let key = container.workload.object.key();
     let calls = Call::all_of(index, container);
-    let is_called = |server: &Server| server.services.iter().any(|service| calls.iter().any(|call| call.names(service)));
-    let is_named = |server: &Server| if calls.is_empty() { has_address_of(container, server, roles) } else { is_called(server) };
+    let is_named =
+        |server: &Server| if calls.is_empty() { has_address_of(index, container, server, roles) } else { is_called(server, &calls) };
     let is_meant = |server: &Server| server.id.workload == key || is_named(server);
     !own.iter().copied().any(is_meant) && roles.redis.iter().any(|redis| is_meant(&redis.server))
 }
 
-fn has_address_of(container: &Container<'_>, server: &Server, roles: &Roles) -> bool {
+fn has_address_of(index: &Index<'_>, container: &Container<'_>, server: &Server, roles: &Roles) -> bool {
     let key = container.workload.object.key();
     let clients = roles.clients.iter().filter(|client| client.id.workload == key && client.id.pointer == container.pointer);
     let mut addresses = clients.flat_map(|client| &client.addresses);
-    addresses.any(|address| server.services.iter().any(|service| service.key == address.service))
+    let of_pods = server.pod_services(index);
+    let services = || server.services.iter().chain(of_pods.iter().map(|(_, service)| service));
+    addresses.any(|address| services().any(|service| service.key == address.service))
+}
+
+fn is_called(server: &Server, calls: &[Call]) -> bool {
+    server.services.iter().any(|service| calls.iter().any(|call| call.names(service)))
+}
+
+/// Whether a container may use this Redis from code that the manifests do not show.
+fn is_unread_client(index: &Index<'_>, container: &Container<'_>, commands: &[Command], server: &Server, roles: &Roles) -> bool {
+    let has_address = has_address_of(index, container, server, roles);
+    if commands.iter().any(runs_code_of_its_image) {
+        return has_address || is_called(server, &Call::all_of(index, container));
+    }
+    // A `PING` may only wait for Redis, or be a probe.
+    has_address && !commands.iter().any(|command| command.is_redis_cli() && !command.has_argument("ping"))
+}
+
+fn runs_code_of_its_image(command: &Command) -> bool {
+    let Some(path) = command.words.first().filter(|_| !command.is_followed && !command.is_redis_cli()) else { return false };
+    let is_tool = !path.contains('/') || path.starts_with("/bin/") || path.starts_with("/usr/bin/");
+    let without_version = command.program().trim_end_matches(|letter: char| letter.is_ascii_digit() || letter == '.');
+    !is_tool || RUNTIMES.contains(&without_version)
 }
 
 /// Says where a container deletes keys in bulk: in a command, in a program that a command is given, or in a mounted file.
@@ -85,7 +110,11 @@ fn deleting_code(index: &Index<'_>, container: &Container<'_>, commands: &[Comma
     if let Some(command) = bulk_deletion(commands).or_else(with_program) {
         return Some(format!("the command at {} deletes or expires keys", command.place));
     }
-    let (path, _) = Script::mounted_texts(index, container).into_iter().find(|(_, text)| deletes_in_bulk(text) || schedules_flush(text))?;
+
+    let files = Script::mounted_texts(index, container);
+    // A crontab may run any of the mounted scripts.
+    let has_crontab = files.iter().any(|(_, text)| text.lines().any(is_cron_entry));
+    let (path, _) = files.iter().find(|(_, text)| deletes_in_bulk(text) || has_crontab && deletes_with_redis_cli(text))?;
     Some(format!("{path} of {} deletes or expires keys", container.workload.object.subject()))
 }
 
@@ -102,10 +131,15 @@ fn leading_name(text: &str) -> &str {
     text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next().unwrap_or_default()
 }
 
-/// Whether a crontab empties a database.
-fn schedules_flush(file: &str) -> bool {
-    let mut entries = file.lines().filter(|line| line.starts_with(|first: char| first.is_ascii_digit() || "*@".contains(first)));
-    entries.any(|line| line.contains("-cli ") && FLUSHING.iter().any(|word| has_words(line, word)))
+fn is_cron_entry(line: &str) -> bool {
+    line.starts_with(|first: char| first.is_ascii_digit() || "*@".contains(first)) && line.contains(' ')
+}
+
+/// Whether lines of shell empty a database, or list and remove keys.
+fn deletes_with_redis_cli(text: &str) -> bool {
+    let calls: Vec<&str> = text.lines().filter(|line| line.contains("-cli ") && !line.trim_start().starts_with('#')).collect();
+    let sends_any = |names: &[&str]| calls.iter().any(|line| names.iter().any(|name| has_words(line, name)));
+    sends_any(&FLUSHING) || sends_any(&LISTING) && sends_any(&REMOVING)
 }
 
 /// A command that empties a database, or removes keys that the script has listed.

@@ -42,15 +42,17 @@ impl JobCommands {
     /// For a job that succeeded and logged no error.
     pub(super) async fn qualify_success(self, world: &mut World) -> Step {
         let Self { job, names, before } = self;
-        let Some(before) = before else {
+        let Some(run) = world.engine.run.clone() else { return Ok(()) };
+        let both = before.zip(run.command_stats().await?);
+        let count_of = |name: &String| {
+            let (before, after) = both.as_ref()?;
+            Some((name.to_uppercase(), after.since(before, name)?))
+        };
+        let Some(counts) = names.iter().map(count_of).collect::<Option<Vec<_>>>() else {
             let reason = format!("{job} exits with 0, and Redis could not be asked whether it ran its commands");
             caveat::add(world, format!("perhaps without the commands of {}", job.name), reason);
             return Ok(());
         };
-        let Some(run) = world.engine.run.clone() else { return Ok(()) };
-        let Some(after) = run.command_stats().await? else { return Ok(()) };
-        let counts: Option<Vec<_>> = names.iter().map(|name| Some((name.to_uppercase(), after.since(&before, name)?))).collect();
-        let Some(counts) = counts else { return Ok(()) };
 
         if let Some((name, _)) = counts.iter().find(|(_, count)| count.failed > 0 && count.succeeded == 0) {
             let reason = format!("{job} exits with 0, and Redis answered each {name} with an error meanwhile; call `redis-cli -e`");
