@@ -2,6 +2,7 @@
 
 use crate::{
     base::wait::{Look, Until},
+    manifest::json,
     plan::spec::declare,
     scenario::steps::{Failure, Step, World, faults::inject_fault, redis::sentinels, words},
     survival,
@@ -51,7 +52,9 @@ fn require_evictable_pods(world: &World) -> Step {
 async fn the_replacement_is_pending(world: &mut World) -> Step {
     let (run, redis) = (world.run().await?, world.stage.redis()?);
     let old = last_victim(&run)?;
-    if !redis.role.data.volume.outlives_the_pod() {
+    let has_claim =
+        json::list(&run.deployment.pod(&old).json, "/spec/volumes").iter().any(|volume| volume["persistentVolumeClaim"].is_object());
+    if !has_claim && !redis.role.data.volume.outlives_the_pod() {
         let seen = format!("{} keeps its data on no volume that outlives the pod, so no volume holds up a new pod", old.pod);
         return Err(Failure::violated_at(redis.role.data.place.clone(), seen).titled("the volume of Redis is not bound to its node"));
     }
