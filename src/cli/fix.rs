@@ -5,11 +5,12 @@ use super::{
     output::{print, print_error},
     progress::cancelled_by_signals,
     what::What,
+    whole_report,
 };
 use crate::{
     compare::fix::Request,
     config_file::Config,
-    report::{FIXED_FORMATS, Style},
+    report::{FIXED_FORMATS, Style, WholeReport},
     scenario::selection::Choice,
     verdicts::{Exit, survival::Event},
 };
@@ -74,6 +75,9 @@ impl Fix {
         let fixed = runtime.block_on(Box::pin(crate::compare::fix::run(&request, &cancel)))?;
         for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&fixed, &Style::of(&io::stdout(), arguments.color)))?;
+        }
+        if let Some(whole) = WholeReport::of_fix(&fixed) {
+            whole_report::save_in_new_folder(&whole, &self.what);
         }
         Ok(fixed.results[1].1.exit)
     }

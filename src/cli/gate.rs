@@ -8,10 +8,11 @@ use super::{
     progress::cancelled_by_signals,
     report_file::{ReportFile, among},
     what::What,
+    whole_report,
 };
 use crate::{
     compare::{gate, gate::Request},
-    report::{CHANGE_FORMATS, Compared, Style, command_line},
+    report::{CHANGE_FORMATS, Compared, Style, WholeReport, command_line},
     scenario::selection::{Choice, Selection},
     systems::BUILT_INS,
     verdicts::{Ending, Exit},
@@ -93,6 +94,9 @@ impl Gate {
         let has_results = done.is_ok() || is_interrupted || compared.changes.has_regression();
         if let Some(format) = CHANGE_FORMATS.iter().find(|format| format.name == self.format && (has_results || format.name != "text")) {
             print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
+        }
+        if has_results && let Some(whole) = WholeReport::of_gate(&compared) {
+            whole_report::save_in_new_folder(&whole, &self.what);
         }
         let written = self.reports.iter().map(|report| report.write(&compared));
         written.fold(done, Result::and).map(|()| compared.changes.exit(self.strict).exit)

@@ -38,6 +38,7 @@ mod steps;
 mod target;
 mod verify;
 mod what;
+mod whole_report;
 mod without_pods;
 
 use crate::{

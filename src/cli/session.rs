@@ -1,9 +1,7 @@
 //! A run within the node: evidence, progress and signals around the executor.
 
 use super::{
-    Problem,
-    output::print_error,
-    panics,
+    Problem, panics,
     progress::{cancelled_by_signals, send},
     target,
     what::What,
@@ -12,11 +10,7 @@ use crate::{
     base::{host::pods::POLLED_LIMITS, root::Root, time::rfc3339},
     config_file::Config,
     manifest::LoadOptions,
-    report::{
-        Event, Origin, Purpose, Run,
-        evidence::{Clock, Store, reserve_run},
-        same_redis,
-    },
+    report::{Event, Origin, Purpose, Run, evidence::Clock, same_redis},
     scenario::{
         case::{Case, Demand, Provider, Rendered, operators},
         protocol::{Remark, RemarkKind, Results},
@@ -89,10 +83,7 @@ impl Session {
         let (events, receiver) = unbounded_channel();
         let provider = target::provider(&what.place, config, keep, events.clone())?;
         let clock = Clock::start();
-        let root = what.evidence_root()?;
-        let id = reserve_run(&root, clock).map_err(anyhow::Error::from)?;
-        let store = Store::open(&root, &id, clock).map_err(anyhow::Error::from)?;
-        store.warnings().iter().for_each(|warning| print_error(&format!("warning: {warning}")));
+        let (id, store) = what.open_evidence(clock)?;
         panics::keep_in(store.folder().to_path_buf());
         let runtime = Builder::new_multi_thread().enable_all().on_thread_start(panics::claim_thread).build();
         let runtime = runtime.context("the asynchronous runtime does not start")?;

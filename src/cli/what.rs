@@ -6,7 +6,7 @@ use crate::{
     config_file::Config,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
     plan::built_in::{BuiltIn, GenericMutants},
-    report::evidence::replacement_for,
+    report::evidence::{Clock, Store, replacement_for, reserve_run},
     scenario::{
         case::OldManifests,
         run::JOBS_PER_CORE,
@@ -139,6 +139,15 @@ impl What {
         let Some(root) = replacement_for(&self.evidence, spare)? else { return Ok(self.evidence.clone()) };
         print_error(&format!("warning: {} belongs to another user; evidence goes to {}", self.evidence.display(), root.display()));
         Ok(root)
+    }
+
+    /// Makes the evidence folder of a new run, and returns it with the id of the run.
+    pub(super) fn open_evidence(&self, clock: Clock) -> anyhow::Result<(String, Store)> {
+        let root = self.evidence_root()?;
+        let id = reserve_run(&root, clock)?;
+        let store = Store::open(&root, &id, clock)?;
+        store.warnings().iter().for_each(|warning| print_error(&format!("warning: {warning}")));
+        Ok((id, store))
     }
 
     pub(super) fn jobs(&self) -> usize {

@@ -44,7 +44,7 @@ pub(crate) struct NotFixed {
 
 pub(crate) const FIXED_FORMATS: &[Format<Fixed>] = &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
 
-fn text(fixed: &Fixed, style: &Style) -> String {
+pub(super) fn text(fixed: &Fixed, style: &Style) -> String {
     let mut out = String::new();
     for Tried { finding: reported, migration, preparations, applied } in &fixed.fixes {
         let finding = &reported.finding;

@@ -54,7 +54,7 @@ pub use progress::{Progress, Screen, show};
 pub(crate) use pulls::size;
 pub use recording::Recording;
 pub(crate) use remarks::{NOT_RESTARTED, NOT_STARTED, workers_not_run};
-pub(crate) use saved::save_whole_report;
+pub(crate) use saved::WholeReport;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 pub use style::{ColorWhen, Style};

@@ -1,6 +1,16 @@
 //! Leaves the whole report in the evidence folder, so that no detail needs a second run.
 
-use super::{Extras, Run, Style, evidence::EvidenceError, html, inert, problem_list::WHOLE_REPORT, problems::Results, terminal};
+use super::{
+    Extras, Run, Style,
+    change::{self, Compared},
+    evidence::EvidenceError,
+    fixed::{self, Fixed},
+    html, inert,
+    problem_list::WHOLE_REPORT,
+    problems::Results,
+    terminal,
+};
+use crate::verdicts::Exit;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -8,18 +18,104 @@ use std::{
 
 const PAGE: &str = "report.html";
 
-/// Writes the text and the page if the run has a problem, and returns their paths.
-pub(crate) fn save_whole_report(run: &Run, extras: Extras<'_>, folder: &Path) -> Result<Vec<PathBuf>, EvidenceError> {
-    if Results::of(&run.verdict).problems().is_empty() {
-        return Ok(Vec::new());
+/// A report with all details. Each constructor returns `None` if there is no problem.
+pub(crate) struct WholeReport {
+    text: String,
+    page: String,
+}
+
+impl WholeReport {
+    pub(crate) fn of_verify(run: &Run, extras: Extras<'_>) -> Option<Self> {
+        if Results::of(&run.verdict).problems().is_empty() {
+            return None;
+        }
+
+        let text = inert(&terminal::render(run, &Style::PLAIN, Extras { verbose: true, ..extras }));
+        Some(Self { text, page: html::render(run, extras) })
     }
 
-    let text = inert(&terminal::render(run, &Style::PLAIN, Extras { verbose: true, ..extras }));
-    let mut paths = Vec::new();
-    for (name, report) in [(WHOLE_REPORT, text), (PAGE, html::render(run, extras))] {
-        let path = folder.join(name);
-        fs::write(&path, report).map_err(|cause| EvidenceError::Lost { path: path.clone(), cause })?;
-        paths.push(path);
+    pub(crate) fn of_gate(compared: &Compared) -> Option<Self> {
+        let ending = compared.changes.exit(compared.strict);
+        let findings = change::numbered_findings(compared);
+        if ending.exit == Exit::Conformant && findings.is_empty() {
+            return None;
+        }
+
+        let text = change::whole_text(compared);
+        let name = format!("{} compared with {}", compared.head, compared.base);
+        let page = html::comparison(&name, &ending, change::is_green(&compared.changes), &findings, &text);
+        Some(Self { text, page })
     }
-    Ok(paths)
+
+    pub(crate) fn of_fix(fixed: &Fixed) -> Option<Self> {
+        let passes = fixed.results.iter().all(|(_, ending)| ending.exit == Exit::Conformant);
+        if passes && fixed.fixes.is_empty() && fixed.unfixed.is_empty() {
+            return None;
+        }
+
+        let text = fixed::text(fixed, &Style::PLAIN);
+        // The verdict is that of a copy, so the page is never green.
+        let page = html::comparison("Redis with the proposed fixes", &fixed.results[1].1, false, &fixed.unfixed, &text);
+        Some(Self { text, page })
+    }
+
+    /// Writes the text and the page, and returns their paths.
+    pub(crate) fn save(&self, folder: &Path) -> Result<Vec<PathBuf>, EvidenceError> {
+        let mut paths = Vec::new();
+        for (name, report) in [(WHOLE_REPORT, &self.text), (PAGE, &self.page)] {
+            let path = folder.join(name);
+            fs::write(&path, report).map_err(|cause| EvidenceError::Lost { path: path.clone(), cause })?;
+            paths.push(path);
+        }
+        Ok(paths)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::verdicts::{
+        Ending, Verdict,
+        finding::Severity,
+        survival::{Event, Fate, Survival},
+    };
+
+    fn gate(new_warning: Option<&str>) -> Option<WholeReport> {
+        let old = || Survival::sample(Event::PodDeleted, Fate::Loses, None).with("no-volume", Severity::Warning, "It has no volume.");
+        let new = match new_warning {
+            Some(text) => old().with("no-limit", Severity::Warning, text),
+            None => old(),
+        };
+        let mut compared = Compared::default();
+        compared.changes.add("k8s", &Verdict::of_events([old()]), &Verdict::of_events([new]));
+        WholeReport::of_gate(&compared)
+    }
+
+    fn fix(before: Exit) -> Option<WholeReport> {
+        let results = [before, Exit::Conformant].map(|exit| (Verdict::default(), Ending { exit, reason: "it ran".into() }));
+        let fixed =
+            Fixed { fixes: Vec::new(), unfixed: Vec::new(), dropped: Vec::new(), diff: String::new(), results, written: Vec::new() };
+        WholeReport::of_fix(&fixed)
+    }
+
+    #[test]
+    fn the_report_of_a_gate_has_the_findings_that_the_terminal_only_counts() {
+        let WholeReport { text, page } = gate(Some("It has no <limit>.")).expect("a problem");
+        for words in ["[1] warning[no-limit]", "As before the change\n\n[2] warning[no-volume]", "It has no volume."] {
+            assert!(text.contains(words) && page.contains(words), "{words}: {text}\n{page}");
+        }
+        assert!(page.contains("It has no &lt;limit&gt;.") && !page.contains("<limit>"), "{page}");
+    }
+
+    #[test]
+    fn a_gate_or_a_fix_without_a_problem_has_no_report() {
+        assert!(gate(None).is_none());
+        assert!(fix(Exit::Conformant).is_none());
+    }
+
+    #[test]
+    fn the_page_of_a_fix_is_not_green() {
+        let page = fix(Exit::Violated).expect("a problem").page;
+        assert!(page.contains("<header class=\"warning\">") && page.contains("before: violated"), "{page}");
+    }
 }

@@ -213,6 +213,12 @@ fn a_change_that_does_not_help_is_dropped() {
     let (exit, _, stderr) = run(folder.path(), "fix redis.yaml --event pod-deleted --write --unsafe");
     assert!(exit == 1 && stderr.contains("is dropped: the finding is still there"), "{stderr}");
     assert_eq!(read(&folder), manifests);
+
+    for name in ["report.txt", "report.html"] {
+        let saved = fs::read_to_string(folder.path().join(".redis-conformance/evidence/latest").join(name)).expect("a report");
+        assert!(saved.contains("the finding is still there") && !saved.contains("not-to-be-shown"), "{saved}");
+        assert!(stderr.contains(&format!("/{name}")), "{stderr}");
+    }
 }
 
 #[test]

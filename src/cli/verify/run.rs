@@ -12,11 +12,12 @@ use crate::{
         session::Session,
         shard::Split,
         what::What,
+        whole_report,
     },
     config_file::Config,
     manifest::applications::likely_workers,
     plan::spec::Coverage,
-    report::{self, Extras, Format, Origin, Purpose, Run, Style, nearby},
+    report::{self, Extras, Format, Origin, Purpose, Run, Style, WholeReport, nearby},
     rules,
     scenario::{
         case::{Case, Subject},
@@ -289,21 +290,15 @@ impl<'a> Verification<'a> {
             }
         }
         // `gate` and `fix` have a report of their own.
-        if !flags.is_comparison() {
-            self.save_whole_report(run, extras);
+        if !flags.is_comparison()
+            && let Some(whole) = WholeReport::of_verify(run, extras)
+        {
+            whole_report::save(&whole, self.session.folder());
         }
         for report in &flags.reports {
             report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))?;
         }
         Ok(())
-    }
-
-    /// The verdict is out, so a report that cannot be saved does not change the exit code.
-    fn save_whole_report(&self, run: &Run, extras: Extras<'_>) {
-        match report::save_whole_report(run, extras, self.session.folder()) {
-            Ok(paths) => paths.iter().for_each(|path| print_error(&format!("report: {}", nearby(path)))),
-            Err(error) => print_error(&format!("warning: {:#}", anyhow::Error::from(error))),
-        }
     }
 
     /// Names the folder of the evidence. With `--keep`, it then waits for Ctrl-C.

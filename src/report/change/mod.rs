@@ -1,11 +1,13 @@
 //! What a change does to what a Redis keeps: for the terminal, as a comment on a merge request, and for programs.
 
+mod left_out;
 mod overview;
 mod tables;
 
 use super::{
     Style, diagnostic,
     json::{SCHEMA, exit, tool},
+    problem_list::{Detail, WHOLE_REPORT},
     rule_edits,
     shared::{self, Numbers, Shared},
     style::{Paint, harmless, inert, plural},
@@ -15,6 +17,7 @@ use crate::verdicts::{
     change::{Change, Changes, Found, Turn},
     finding::{Finding, Severity},
 };
+use left_out::findings_at;
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -67,7 +70,7 @@ pub struct Compared {
 }
 
 /// An edited Rule, a new one that is violated, and what neither side could test pass the gate without a green heading.
-fn is_green(changes: &Changes) -> bool {
+pub(super) fn is_green(changes: &Changes) -> bool {
     let needs_a_look = |change: &Change| match change.after {
         Some(Found::Standing(Standing::Violated)) => change.turn != Turn::AsBad,
         Some(Found::Standing(standing)) => standing != Standing::Holds,
@@ -109,6 +112,11 @@ fn shown_findings(compared: &Compared) -> Vec<usize> {
     shown
 }
 
+/// The findings that have a number in the terminal, in their order.
+pub(super) fn numbered_findings(compared: &Compared) -> Vec<Reported> {
+    findings_at(&compared.changes, &shown_findings(compared))
+}
+
 /// The line that counts the findings which the base has too; `None` if all are shown.
 fn old_findings(Compared { changes, strict, .. }: &Compared) -> Option<String> {
     let shown = changes.findings_to_show(*strict);
@@ -143,12 +151,12 @@ fn accept_block(entries: &[String]) -> String {
     format!("accept:\n  - {}\n", entries.join("\n  - "))
 }
 
-fn accept_text(compared: &Compared) -> String {
+fn accept_text(compared: &Compared, detail: Detail) -> String {
     match accept_entries(compared) {
         entries if entries.is_empty() => String::new(),
-        entries if entries.len() > MOST_ENTRIES => {
+        entries if entries.len() > MOST_ENTRIES && detail != Detail::Verbose => {
             format!(
-                "\nIf this is intended, it takes {} entries under `accept:` in the config file. `--format markdown` lists them.\n",
+                "\nIf this is intended, it takes {} entries under `accept:` in the config file. {WHOLE_REPORT} in the evidence folder lists them.\n",
                 entries.len()
             )
         }
@@ -170,18 +178,27 @@ fn accept_markdown(compared: &Compared) -> String {
 pub(super) fn headlines(compared: &Compared) -> Vec<String> {
     let findings = &compared.changes.findings;
     let shown = shown_findings(compared);
-    let numbers = shared::numbers(&shown.iter().map(|index| findings[*index].clone()).collect::<Vec<_>>());
+    let numbers = shared::numbers(&findings_at(&compared.changes, &shown));
     let number = |index: usize| shown.binary_search(&index).ok().and_then(|position| numbers.get(&position));
     findings.iter().enumerate().map(|(index, reported)| shared::headline(reported, number(index))).collect()
 }
 
 /// For the terminal: what differs, and the verdict as the last line.
 pub(super) fn text(compared: &Compared, style: &Style) -> String {
+    text_with(compared, Detail::Usual, style)
+}
+
+/// The same with every reason, finding and entry of `accept`.
+pub(super) fn whole_text(compared: &Compared) -> String {
+    text_with(compared, Detail::Verbose, &Style::PLAIN)
+}
+
+fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
     let mut out = String::new();
     let changes = &compared.changes;
     let Changes { changed, remarks, .. } = changes;
     let shown = shown_findings(compared);
-    let findings: Vec<Reported> = shown.iter().map(|index| changes.findings[*index].clone()).collect();
+    let findings = findings_at(changes, &shown);
     let numbers = shared::numbers(&findings);
     out.extend(changed.first().map(|_| format!("\n{}\n", style.paint(Paint::Strong, CHANGED))));
     out.extend(changed.iter().map(|line| format!("  {}\n", harmless(line))));
@@ -190,7 +207,7 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
         let _ = writeln!(out, "  {}", harmless(&heading));
         out.extend(diff.iter().map(|line| format!("    {}\n", harmless(line))));
     }
-    for table in Table::all(changes, &shown, &numbers) {
+    for table in Table::all(changes, &shown, &numbers, detail) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&table.title())));
         let width = table.rows.iter().map(|row| row.what.chars().count()).filter(|width| *width <= WIDEST).max().unwrap_or(0);
         for row in table.rows {
@@ -209,7 +226,11 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
         }
     }
     out.push_str(&diagnostic::all(&without_repeated_excerpts(findings), style));
-    out.extend(old_findings(compared).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, harmless(&line)))));
+    if detail == Detail::Verbose {
+        out.push_str(&left_out::text(changes, &shown, style));
+    } else {
+        out.extend(old_findings(compared).map(|line| format!("\n{}\n", style.paint(Paint::Quiet, harmless(&line)))));
+    }
     out.extend(overview::coverage(changes).iter().map(|line| format!("\n{}\n", harmless(line))));
     let has_finding = |reason: &String| changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text));
     for reason in changes.undecided.iter().filter(|reason| !has_finding(reason)) {
@@ -221,7 +242,7 @@ pub(super) fn text(compared: &Compared, style: &Style) -> String {
             let _ = writeln!(out, "  {}", harmless(remark).replace('\n', "\n    "));
         }
     }
-    out.push_str(&accept_text(compared));
+    out.push_str(&accept_text(compared, detail));
     let ending = changes.exit(compared.strict);
     let paint = super::terminal::paint_of(ending.exit, is_green(changes));
     let _ = writeln!(out, "\n{} compared with {}", harmless(&compared.head), harmless(&compared.base));
@@ -269,9 +290,9 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         }
     }
     let shown = shown_findings(compared);
-    let findings: Vec<Reported> = shown.iter().map(|index| changes.findings[*index].clone()).collect();
+    let findings = findings_at(changes, &shown);
     let numbers = shared::numbers(&findings);
-    out.push_str(&markdown_table(&Table::all(changes, &shown, &numbers), &findings, &numbers));
+    out.push_str(&markdown_table(&Table::all(changes, &shown, &numbers, Detail::Usual), &findings, &numbers));
     if !shown.is_empty() {
         out.push_str("\n<details><summary>Findings and fixes</summary>\n\n");
         out.extend(shared::group(&findings).iter().zip(1..).map(|(fault, number)| markdown_finding(fault, number)));
@@ -496,6 +517,21 @@ violated (exit 1): worse than before: StatefulSet shop/redis
         assert!(json(&compared, &Style::PLAIN).contains("It has no volume."));
         compared.strict = true;
         assert!(text(&compared, &Style::PLAIN).contains("It has no volume."));
+    }
+
+    #[test]
+    fn the_whole_report_has_the_reason_of_each_broken_guarantee() {
+        let verdict = |outcome: fn(usize) -> Outcome| {
+            let scenarios = (1..=5).map(|number| ScenarioResult::sample(&format!("A-{number}"), outcome(number)));
+            Verdict { scenarios: scenarios.collect(), ..Verdict::default() }
+        };
+        let after = verdict(|number| Outcome::Failed { step: format!("Then x{number}"), message: format!("cup {number} is empty") });
+        let mut compared = Compared::default();
+        compared.changes.add("shop", &verdict(|_| Outcome::Passed), &after);
+
+        let whole = whole_text(&compared);
+        assert!(text(&compared, &Style::PLAIN).contains("report.txt in the evidence folder says why"));
+        assert!(whole.contains("cup 5 is empty") && !whole.contains("report.txt"), "{whole}");
     }
 
     #[test]

@@ -1,7 +1,12 @@
 //! Arranges the results of a comparison, so that equal rows and equal tables stand once.
 
 use crate::{
-    report::{diagnostic::references_to, shared::Numbers, style::plural},
+    report::{
+        diagnostic::references_to,
+        problem_list::{Detail, WHOLE_REPORT},
+        shared::Numbers,
+        style::plural,
+    },
     verdicts::{
         Standing,
         change::{Change, Changes, Found, Turn},
@@ -43,13 +48,13 @@ pub(super) struct Row {
 
 impl Table {
     /// `shown` has the indices of the findings that the report shows, and `numbers` their numbers.
-    pub(super) fn all(changes: &Changes, shown: &[usize], numbers: &Numbers) -> Vec<Self> {
+    pub(super) fn all(changes: &Changes, shown: &[usize], numbers: &Numbers, detail: Detail) -> Vec<Self> {
         let mut tables: Vec<Self> = Vec::new();
         for (owner, own) in by_owner(changes) {
             let (same, differing): (Vec<&Change>, Vec<&Change>) = own.into_iter().partition(|change| is_unchanged(changes, change));
             let mut rows = Vec::new();
             for change in &differing {
-                add_row(&mut rows, Row::of(changes, change, shown, numbers), changes, change);
+                add_row(&mut rows, Row::of(changes, change, shown, numbers), changes, change, detail);
             }
             let is_one_result = owner.redis.is_some() && same.is_empty() && differing.len() > 1;
             if is_one_result && let [row] = rows.as_mut_slice() {
@@ -125,11 +130,13 @@ pub(super) fn breaks_many(changes: &Changes, system: &str) -> bool {
     changes.turned(&[Turn::Worse]).filter(|change| change.system == system && change.is_of_guarantee()).count() > MOST_REASONS
 }
 
-fn add_row(rows: &mut Vec<Row>, mut row: Row, changes: &Changes, change: &Change) {
+fn add_row(rows: &mut Vec<Row>, mut row: Row, changes: &Changes, change: &Change, detail: Detail) {
     let position = |row: &Row| rows.iter().position(|known| known.words == row.words && known.why == row.why);
     let is_further_reason = position(&row).is_none() && rows.iter().any(|known| known.words == row.words);
-    if change.is_of_guarantee() && is_further_reason && breaks_many(changes, &change.system) {
-        row = Row { what: change.subject.clone(), why: "`--guarantee ID` shows why".into(), findings: Vec::new(), ..row };
+    let is_one_of_many = change.is_of_guarantee() && is_further_reason && breaks_many(changes, &change.system);
+    if is_one_of_many && detail != Detail::Verbose {
+        let why = format!("{WHOLE_REPORT} in the evidence folder says why");
+        row = Row { what: change.subject.clone(), why, findings: Vec::new(), ..row };
     }
 
     match position(&row) {

@@ -53,7 +53,10 @@ pub(super) fn of_run<'a>(results: &'a Results<'a>) -> Vec<Card<'a>> {
     let problems = results.problems();
     let mut untested = reasons(&results.guarantees);
     untested.retain(|reason| !problems.iter().any(|problem| problem.ends(reason.scenario)));
-    let mut cards = numbered(problems.into_iter().map(Card::of_problem).chain(untested.iter().map(Card::of_untested)).collect());
+    by_urgency(numbered(problems.into_iter().map(Card::of_problem).chain(untested.iter().map(Card::of_untested)).collect()))
+}
+
+pub(super) fn by_urgency(mut cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
     cards.sort_by_key(|card| card.urgency);
     cards
 }

@@ -21,7 +21,7 @@ use super::{
     style::{harmless, plural},
     terminal::common_notes,
 };
-use crate::verdicts::{Ending, Guarantee};
+use crate::verdicts::{Ending, Guarantee, Reported};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use card::Card;
 pub(crate) use header::Origin;
@@ -105,6 +105,19 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
         main { (card::section(&cards, &[], cards.len(), diagnostic::hints(&predicted.hints).as_deref())) }
     };
     with_head(&name, &ending, &body)
+}
+
+/// Writes the page of `gate` and `fix`: the verdict, a card for each finding, and the text report.
+pub(super) fn comparison(name: &str, ending: &Ending, is_green: bool, findings: &[Reported], report: &str) -> String {
+    let cards = card::by_urgency(card::of_faults(&shared::group(findings)));
+    let body = html! {
+        (header::frame(name, &ending.exit.words(), ending, is_green, &html! {}))
+        main {
+            (card::section(&cards, &[], cards.len(), None))
+            section { h2 { "The whole report" } div.card { pre { (report.trim()) } } }
+        }
+    };
+    with_head(name, ending, &body)
 }
 
 fn with_head(name: &str, ending: &Ending, body: &Markup) -> String {

@@ -18,6 +18,25 @@ fn an_error_replaces_an_older_comment() {
 }
 
 #[test]
+fn a_red_gate_leaves_its_whole_report_in_the_evidence() {
+    let shop = history(&[("a/r.yaml", CLAIM)], &[("a/r.yaml", &forgetful())]);
+    let output = gate(shop.path(), &quick(&["--format", "json", "--evidence", "kept"]));
+    for name in ["report.txt", "report.html"] {
+        let report = fs::read_to_string(shop.path().join("kept/latest").join(name)).expect("a report");
+        assert!(report.contains("keeps all writes → LOSES writes"), "{report}");
+        expect(&output, 1, &format!("/{name}"));
+    }
+}
+
+#[test]
+fn a_gate_without_a_problem_leaves_no_report() {
+    let shop = history(&[("a/r.yaml", CLAIM)], &[("README.md", "Shop\n")]);
+    let (code, output) = gate(shop.path(), &quick(&[]));
+    assert!(code == Some(0) && !output.contains("report.txt"), "{output}");
+    assert!(!shop.path().join(".redis-conformance/evidence/latest/report.txt").exists());
+}
+
+#[test]
 fn too_many_pods_are_refused_with_the_limit() {
     let many = CLAIM.replace("  serviceName", "  replicas: 5000\n  serviceName");
     expect(&between(&[], &[("a/r.yaml", &many)], &[]), 4, "asks for 5000 pods (a/r.yaml:5:3) and the limit is 30");

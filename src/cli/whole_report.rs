@@ -1,0 +1,25 @@
+//! Saves the whole report of a run with a problem, and prints its paths. The verdict is out by then, so a failure is only a warning.
+
+use super::{output::print_error, what::What};
+use crate::report::{WholeReport, evidence::Clock, nearby};
+use std::path::Path;
+
+/// Saves it in the evidence folder of its run.
+pub(super) fn save(report: &WholeReport, folder: &Path) {
+    match report.save(folder) {
+        Ok(paths) => paths.iter().for_each(|path| print_error(&format!("report: {}", nearby(path)))),
+        Err(error) => warn(&anyhow::Error::from(error)),
+    }
+}
+
+/// For `gate` and `fix`, which start any number of runs: their report gets a folder of its own.
+pub(super) fn save_in_new_folder(report: &WholeReport, what: &What) {
+    match what.open_evidence(Clock::start()) {
+        Ok((_, store)) => save(report, store.folder()),
+        Err(error) => warn(&error),
+    }
+}
+
+fn warn(error: &anyhow::Error) {
+    print_error(&format!("warning: {error:#}"));
+}
