@@ -14,7 +14,7 @@ spec:
 ";
 
 /// Steps that fail, each with its title.
-const KINDS: [(&str, &str); 12] = [
+const KINDS: [(&str, &str); 13] = [
     ("Then the setting \"hz\" of Redis is \"20\"", "hz is \"10\", expected \"20\""),
     ("When \"SET a 1\" is sent to Redis\nThen the answer is an error", "`SET a 1` succeeds, expected an error"),
     ("When \"ECHO tea\" is sent to Redis\nThen the answer is \"milk\"", "The answer to `ECHO tea` is tea, expected \"milk\""),
@@ -25,7 +25,8 @@ const KINDS: [(&str, &str); 12] = [
     ("Then the field \"/resources/limits/cpu\" of the Redis container is 2", "limits.cpu of "),
     ("Then the field \"/image\" of the Redis container is absent", "is redis:7, expected none"),
     ("Then the file \"docs/runbook.md\" is present", "The file is missing"),
-    ("Then Redis has 3 replica in namespace \"default\"", "Redis has 1 replicas, expected 3"),
+    ("Then Redis has 3 replica in namespace \"default\"", "Redis has 1 replica, expected 3"),
+    ("Then Redis takes a snapshot after 5 seconds if 2 keys changed", "\", expected the rule `5 2` or a stricter one"),
     (
         "When the document's commands are run\n\"\"\"\necho MOVED elsewhere; exit 1\n\"\"\"\nThen the pod is called redis",
         "fails (ended with exit code 1)",

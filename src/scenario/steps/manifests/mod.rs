@@ -126,8 +126,9 @@ async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String)
         let failure = Failure::violated_at(workload.place.clone(), "a DaemonSet runs one Redis on each node");
         failures.push(failure.unsafely_fixed_by("Run Redis in a StatefulSet or a Deployment."));
     } else if found != replicas {
-        let failure = Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {found} replicas"))
-            .titled(&format!("Redis has {found} replicas, expected {replicas}"));
+        let count = if found == 1 { "1 replica".to_owned() } else { format!("{found} replicas") };
+        let failure = Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {count}"))
+            .titled(&format!("Redis has {count}, expected {replicas}"));
         failures.push(failure.unsafely_fixed_by(format!("Set `replicas: {replicas}`.")));
     }
     Failure::all(failures)

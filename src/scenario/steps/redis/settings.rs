@@ -255,7 +255,10 @@ async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -
         let numbers: Vec<u64> = save.split_whitespace().map_while(|number| number.parse().ok()).collect();
         numbers.chunks_exact(2).any(|rule| rule[0] <= seconds && rule[1] <= changes)
     };
-    each_master_has(world, "save", fires).await
+    let Err(failure) = each_master_has(world, "save", fires).await else { return Ok(()) };
+    let seen = failure.title().unwrap_or("save has other rules");
+    let title = format!("{seen}, expected the rule `{seconds} {changes}` or a stricter one");
+    Err(failure.titled_if_violated(&title))
 }
 
 #[cfg(test)]
