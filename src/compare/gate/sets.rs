@@ -180,7 +180,7 @@ fn unseen(set: &Set, sets: &[Set], sides: &[Side<'_>; 2], diff: &Diff) -> Vec<St
     });
     if set.states.iter().all(Option::is_some) && builds[0] != builds[1] {
         all.push(format!(
-            "the Dockerfile of a Redis in {} changed, and no image is built here; test both images with `verify --from`",
+            "the Dockerfile or `build` of a Redis in {} changed, and no image is built here; test both images with `verify --from`",
             set.name
         ));
     }

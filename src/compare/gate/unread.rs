@@ -1,11 +1,11 @@
 //! Names the edited files that define a Redis and that no deployment reads, such as those of Terraform. It never lets a change pass.
 
-use super::{diff::Diff, gaps::Gap, set::Set, side::Side, state::State};
+use super::{diff::Diff, gaps::Gap, set::Set, side::Side, state::State, version::Version};
 use crate::{
     manifest::{
-        Concern, compose,
+        Concern, Object, compose,
         inventory::{Kind, is_foreign},
-        relative,
+        is_manifest_name, relative,
     },
     scenario::{case::Case, steps::needs_applications},
     targets::image::Programs,
@@ -18,7 +18,7 @@ use std::{
 };
 
 /// Extensions of the files in a build context that are seldom part of the program.
-const NO_CODE: [&str; 4] = ["md", "feature", "yaml", "yml"];
+const NO_CODE: [&str; 2] = ["md", "feature"];
 
 /// The inputs of these sets and of the releases that rendering has shown.
 pub(super) fn read_files(sides: &mut [Side<'_>; 2], sets: &[Set]) -> BTreeSet<PathBuf> {
@@ -80,9 +80,9 @@ fn definitions(side: &Side<'_>, file: &Path) -> BTreeSet<String> {
 
 /// Names the edited sources of built Compose services. Both versions run the one image that Docker has.
 ///
-/// An edited Dockerfile leaves the change undecided. Other sources get a warning, because nearly every change edits one.
+/// An edited Dockerfile or `build` leaves the change undecided. Other sources get a warning, because nearly every change edits one.
 pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, changes: &mut Changes) {
-    let [Some(_), Some(state)] = &set.states else { return };
+    let [Some(base), Some(state)] = &set.states else { return };
     let version = &*sides[1].version;
     for service in &state.rendered.set.objects {
         let Some((context, dockerfile)) = service.build_sources() else { continue };
@@ -93,10 +93,14 @@ pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, chang
             continue;
         }
 
+        let build_before = base.rendered.set.get(&service.key()).and_then(|before| build_of(before, sides[0].version));
+        let has_other_build = build_before.is_some() && build_before != build_of(service, version);
         let edited_dockerfile = version.in_repository(dockerfile).filter(|file| diff.edits(file));
-        let context = version.in_repository(context);
-        let edited_code = context.and_then(|context| diff.edited.iter().find(|file| file.starts_with(&context) && is_code(file)));
-        let Some(file) = edited_dockerfile.as_ref().or(edited_code) else { continue };
+        let is_undecided = has_other_build || edited_dockerfile.is_some();
+
+        let edited_build = version.in_repository(&service.place_of("/build").file).filter(|_| has_other_build);
+        let edited_code = || edited_code_in(&version.in_repository(context)?, &sides[1], diff);
+        let Some(file) = edited_dockerfile.or(edited_build).or_else(edited_code) else { continue };
 
         let file = relative(&version.folder, &version.top.join(file));
         let reason = format!(
@@ -104,8 +108,20 @@ pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, chang
             file.display(),
             service.subject()
         );
-        Gap::of_file(file, reason).report(&set.name, edited_dockerfile.is_some(), sides.each_ref().map(|side| &side.config), changes);
+        Gap::of_file(file, reason).report(&set.name, is_undecided, sides.each_ref().map(|side| &side.config), changes);
     }
+}
+
+/// The `build` of a service, in a form that is equal in every copy of the repository.
+fn build_of<'s>(service: &'s Object, version: &Version) -> Option<([Option<PathBuf>; 2], &'s str)> {
+    let (context, dockerfile) = service.build_sources()?;
+    let paths = [version.in_repository(context), version.in_repository(dockerfile)];
+    Some((paths, service.build_options()?))
+}
+
+/// The first edited file of a build context that may be part of the program.
+fn edited_code_in(context: &Path, side: &Side<'_>, diff: &Diff) -> Option<PathBuf> {
+    diff.edited.iter().find(|file| file.starts_with(context) && is_code(file, side, diff)).cloned()
 }
 
 fn uses_applications(state: &State) -> bool {
@@ -113,6 +129,12 @@ fn uses_applications(state: &State) -> bool {
     state.rendered.subject.runs_applications() || state.cases().iter().any(uses_one)
 }
 
-fn is_code(file: &Path) -> bool {
-    !file.extension().is_some_and(|extension| NO_CODE.iter().any(|other| extension == *other))
+/// Manifests and our config file are none: the gate compares them itself.
+fn is_code(file: &Path, side: &Side<'_>, diff: &Diff) -> bool {
+    let version = &*side.version;
+    let is_text = file.extension().is_some_and(|extension| NO_CODE.iter().any(|other| extension == *other));
+    let is_config_file = version.in_repository(side.asked.config_file()).as_deref() == Some(file);
+    let has_objects = diff.objects.iter().any(|object| object.place.file.as_path() == file);
+    let is_manifest = has_objects || is_manifest_name(file) && compose::is_compose_file(&version.top.join(file), version.root());
+    !is_text && !is_config_file && !is_manifest
 }

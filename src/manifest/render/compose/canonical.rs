@@ -120,7 +120,7 @@ fn as_list(value: Value) -> Value {
     if value.is_array() { value } else { json!([value]) }
 }
 
-fn as_map(value: Value) -> Value {
+pub(super) fn as_map(value: Value) -> Value {
     let Value::Array(entries) = value else { return value };
     let pair = |entry: String| entry.split_once('=').map_or((entry.clone(), Value::Null), |(name, value)| (name.into(), value.into()));
     entries.iter().map(scalar).map(pair).collect()

@@ -1,6 +1,9 @@
 //! Recognises a service that is built on a Redis image, and finds the files that go into it. It builds nothing.
 
-use super::Project;
+use super::{
+    Project,
+    canonical::{as_map, scalar},
+};
 use crate::{
     base::{root::Under as _, trust::Trust},
     manifest::{
@@ -21,6 +24,8 @@ use std::{
 
 /// An image's name is shorter, and arguments that double each other end here.
 const LONGEST_VALUE: usize = 1024;
+/// The fields of `build` that change the image, besides the paths of its context and its Dockerfile.
+const OPTIONS: [&str; 4] = ["args", "target", "dockerfile_inline", "additional_contexts"];
 
 pub(super) struct RedisBuild {
     /// The Dockerfile, and what it copies.
@@ -29,6 +34,8 @@ pub(super) struct RedisBuild {
     pub(super) sets_command: bool,
     /// One of those names Sentinel.
     pub(super) starts_sentinel: bool,
+    /// From [`digest_of_options`].
+    options: String,
 }
 
 impl Project {
@@ -52,20 +59,36 @@ impl Project {
             files: copied.into_iter().chain([file]).collect(),
             sets_command: !start.is_empty(),
             starts_sentinel: start.iter().any(|word| word.contains("sentinel")),
+            options: digest_of_options(build),
         })
     }
 }
 
 impl RedisBuild {
-    /// A hash of its files without their comments.
+    /// A hash of its options, and of its files without their comments.
     pub(super) fn digest(&self, trust: &Trust) -> String {
         let mut hash = Sha256::new();
+        hash.update(&self.options);
         // The build would report a file that cannot be read.
         for bytes in self.files.iter().filter(|file| trust.is_inside(file)).filter_map(|file| fs::read(file.under(trust.root())).ok()) {
             code_lines(&String::from_utf8_lossy(&bytes)).for_each(|line| hash.update(format!("{line}\n")));
         }
         format!("{:x}", hash.finalize())
     }
+}
+
+/// A hash of the [`OPTIONS`] of a `build`, whatever their form and order. An argument may be a secret.
+pub(super) fn digest_of_options(build: &Value) -> String {
+    let mut hash = Sha256::new();
+    for field in OPTIONS {
+        let written = match as_map(build[field].clone()) {
+            Value::Object(entries) => entries.iter().map(|(name, value)| format!("{name}={}", scalar(value))).collect(),
+            Value::Null => BTreeSet::new(),
+            other => BTreeSet::from([scalar(&other)]),
+        };
+        hash.update(format!("{written:?}"));
+    }
+    format!("{:x}", hash.finalize())
 }
 
 fn files_below(mut open: Vec<PathBuf>, trust: &Trust) -> Vec<PathBuf> {
@@ -144,6 +167,16 @@ mod tests {
     #[case("ARG A=alpine\nFROM ${A}", json!({"args": {"A": "redis"}}), "redis")]
     fn the_base_is_that_of_the_stage_that_is_built(#[case] text: &str, #[case] build: Value, #[case] image: &str) {
         assert_eq!(base_image(&instructions(text), &build).as_deref(), Some(image));
+    }
+
+    #[rstest::rstest]
+    #[case(json!({"args": ["B=b", "A=1"], "labels": ["a=b"]}), true)]
+    #[case(json!({"args": {"A": 2, "B": "b"}}), false)]
+    #[case(json!({"args": {"A": 1, "B": "b"}, "target": "debug"}), false)]
+    #[case(json!({"args": {"A": 1, "B": "b"}, "dockerfile_inline": "FROM redis"}), false)]
+    fn only_options_that_change_the_image_count(#[case] build: Value, #[case] is_same: bool) {
+        let before = digest_of_options(&json!({"args": {"A": 1, "B": "b"}}));
+        assert_eq!(digest_of_options(&build) == before, is_same);
     }
 
     proptest! {

@@ -2,6 +2,7 @@
 //!
 //! They are kept in `Object::places`, because a copy of the project in another folder must give equal objects.
 
+use super::dockerfile::digest_of_options;
 use crate::manifest::{
     ManifestSet, Object, Roles,
     object::{
@@ -19,6 +20,7 @@ const BINDS: &str = "/compose-binds/";
 const FILES: &str = "/compose-files/";
 const CONTEXT: &str = "/compose-context/";
 const DOCKERFILE: &str = "/compose-dockerfile/";
+const BUILD_OPTIONS: &str = "/compose-build-options/";
 
 pub(super) fn record(set: &mut ManifestSet, project: &str, folder: &Path, files: &[PathBuf], services: &Value) {
     for service in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
@@ -35,6 +37,7 @@ pub(super) fn record(set: &mut ManifestSet, project: &str, folder: &Path, files:
             let dockerfile = normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
             service.places.insert(format!("{CONTEXT}{}", context.display()), service.place.clone());
             service.places.insert(format!("{DOCKERFILE}{}", dockerfile.display()), service.place.clone());
+            service.places.insert(format!("{BUILD_OPTIONS}{}", digest_of_options(build)), service.place.clone());
         }
         for file in files.iter().filter_map(|file| file.file_name()) {
             service.places.insert(format!("{FILES}{}", file.display()), service.place.clone());
@@ -85,6 +88,11 @@ impl Object {
     /// The context and the Dockerfile of a Compose service that has `build`.
     pub(crate) fn build_sources(&self) -> Option<(&Path, &Path)> {
         Some((Path::new(self.recorded(CONTEXT).next()?), Path::new(self.recorded(DOCKERFILE).next()?)))
+    }
+
+    /// A hash of the arguments, the target and the other options of its `build`.
+    pub(crate) fn build_options(&self) -> Option<&str> {
+        self.recorded(BUILD_OPTIONS).next()
     }
 
     fn recorded(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
