@@ -227,4 +227,9 @@ services:
     let (code, output) = verify();
     assert!(code == Some(0) && output.contains("with the image's own /app"), "{output}");
     assert!(output.split_whitespace().collect::<Vec<_>>().join(" ").contains("with conformance-shop-web as last built"), "{output}");
+
+    let with_image = compose.replace("BASE", &base.0).replace("build: .", &format!("build: .\n    image: '{}'", built.0));
+    fs::write(folder.path().join("compose.yaml"), with_image).expect("written");
+    let (code, output) = verify();
+    assert!(code == Some(0) && output.contains(&format!("with {} as last built", built.0)), "{output}");
 }

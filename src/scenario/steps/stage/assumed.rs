@@ -170,8 +170,12 @@ fn of_image(stage: &Stage, applied: &Applied, container: &Container<'_>) -> Opti
     }
     let is_server = || stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.image == container.image()));
     if !applied.stand_ins.contains(image) {
-        let has_run = || applied.without_program.iter().all(|without| without.owner != container.workload.object.key());
-        let name = BuiltImage::of(image).filter(|_| has_run())?.name();
+        let service = container.workload.object;
+        let is_built = service.is_built() || BuiltImage::of(image).is_some();
+        if !is_built || applied.without_program.iter().any(|without| without.owner == service.key()) {
+            return None;
+        }
+        let name = BuiltImage::of(image).map_or_else(|| image.to_owned(), |built| built.name());
         let text = format!("the image {name} may be older than its sources; run `docker compose build` after each change");
         let record = Assumption::new(Kind::Caveat, Effect::Helps, format!("with {name} as last built"), text);
         return Some(if is_server() { record } else { record.about(Topic::Applications) });
