@@ -23,7 +23,7 @@ Every verb takes {everywhere}. Flags that choose another cluster or user are ref
 These act on the Compose services of the scenario, and never reach a Docker daemon. They answer to the names {docker_names}, {compose_names}.
 
 {docker}
-`up` and `down` belong to `docker compose`. Before its verb, `docker compose` takes {compose}. Other projects, files and containers are refused.
+`up` and `down` belong to `docker compose`, as do {of_compose}. Only `docker` has {of_docker}. Before its verb, `docker compose` takes {compose}. Other projects, files and containers are refused.
 
 ## Other programs
 
@@ -41,6 +41,8 @@ Any other program is that of your machine.
         docker_names = names(Tool::Docker),
         compose_names = names(Tool::Compose),
         docker = table(docker::VERBS),
+        of_compose = flag_list(docker::ONLY_OF_COMPOSE.iter().copied()),
+        of_docker = flag_list(docker::ONLY_OF_DOCKER.iter().copied()),
         compose = flag_list(docker::COMPOSE_FLAGS.split_whitespace()),
         helm = code_list(helm::WITHOUT_CLUSTER),
         sudo = names(Tool::Sudo),

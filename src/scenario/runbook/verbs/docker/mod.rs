@@ -34,6 +34,11 @@ pub(super) const VERBS: &[(&str, &str)] = &[
 ];
 /// The flags between `docker compose` and its verb.
 pub(super) const COMPOSE_FLAGS: &str = "file|f= project-name|p= env-file= profile= ansi= progress=";
+/// The flags of [`VERBS`] that `docker` itself does not know.
+pub(super) const ONLY_OF_COMPOSE: &[&str] =
+    &["no-TTY", "no-tty", "index", "no-deps", "no-color", "no-log-prefix", "services", "status", "stop"];
+/// Those that `docker compose` does not know.
+pub(super) const ONLY_OF_DOCKER: &[&str] = &["volumes-from", "network", "time"];
 
 /// A call whose words are supported.
 struct Command {
@@ -69,6 +74,7 @@ impl Command {
             None if ["version", "--version"].contains(&verb.as_str()) => Args::default(),
             None => return Err(unknown(&name)),
         };
+        require_own_flags(naming, &name, &args)?;
         if verb == "up" && !args.is("detach", false)? && !args.is("wait", false)? {
             return Err(Halt::refused(name, "it would not return; add `-d`"));
         }
@@ -77,6 +83,18 @@ impl Command {
             return Err(Halt::refused(format!("{program} --env-file {file} up"), "the scenario has read `.env`; leave the flag out"));
         }
         Ok(Self { naming, program, verb: verb.clone(), args, project: project.clone() })
+    }
+}
+
+/// The real program fails at a flag of the other one.
+fn require_own_flags(naming: Naming, command: &str, args: &Args) -> Result<(), Halt> {
+    let (foreign, owner) = match naming {
+        Naming::Containers => (ONLY_OF_COMPOSE, "docker compose"),
+        Naming::Services => (ONLY_OF_DOCKER, "docker"),
+    };
+    match foreign.iter().find(|flag| args.one(flag).is_some()) {
+        Some(flag) => Err(Halt::refused(format!("{command} --{flag}"), format!("only `{owner}` has this flag; leave it out"))),
+        None => Ok(()),
     }
 }
 
@@ -164,4 +182,22 @@ async fn logs(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
         call.out(shown).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[rstest::rstest]
+    #[case("exec -T shop-redis-1 redis-cli SAVE", Some("`docker exec --no-TTY` is not supported: only `docker compose` has this flag"))]
+    #[case("compose run --network shop_default redis true", Some("`docker compose run --network` is not supported: only `docker` has"))]
+    #[case("compose exec -T redis redis-cli SAVE", None)]
+    #[case("exec shop-redis-1 tar -T list", None)]
+    #[case("kill -s KILL shop-redis-1", None)]
+    fn a_flag_of_the_other_program_is_refused(#[case] line: &str, #[case] start: Option<&str>) {
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let reason = refusal(false, &words);
+        assert_eq!(reason.is_some(), start.is_some(), "{reason:?}");
+        assert!(reason.unwrap_or_default().starts_with(start.unwrap_or_default()));
+    }
 }
