@@ -101,6 +101,22 @@ fn a_change_that_up_does_not_read_earns_no_plain_tick(#[case] script: &str, #[ca
 }
 
 #[rstest]
+#[case::a_bound_config_file("redis.conf", 4)]
+#[case::an_env_file("redis.env", 4)]
+#[case::another_file("notes.txt", 0)]
+fn a_block_that_edits_a_file_of_redis_is_not_tested(#[case] file: &str, #[case] exit: i32) {
+    let compose =
+        single("command: /etc/redis.conf, env_file: redis.env").replace("'data:/data'", "'data:/data', './redis.conf:/etc/redis.conf'");
+    let script = commands(&format!("echo '# edited' >>\"$REPOSITORY_ROOT/{file}\"\ndocker compose restart"));
+    let repository = project(&compose, &format!("{WRITTEN}\n{script}\n{KEPT}"));
+    repository.write(&[("redis.conf", "appendonly yes\n"), ("redis.env", "TZ=UTC\n"), ("notes.txt", "")]);
+
+    let answer = repository.run("verify own --guarantee OWN-1 --format json");
+    answer.is(exit, &[]);
+    assert_eq!(answer.output.contains("does not read again"), exit == 4, "{}", answer.output);
+}
+
+#[rstest]
 #[case::of_the_project("EVICTION=allkeys-lru", true)]
 #[case::of_the_script("ANOTHER=1", false)]
 fn a_variable_for_a_stopped_service_earns_no_plain_tick(#[case] assignment: &str, #[case] is_named: bool) {

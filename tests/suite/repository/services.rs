@@ -127,6 +127,7 @@ fn one_document_needs_no_brackets() {
 #[rstest]
 #[case::its_dockerfile("web/Dockerfile", 4, true)]
 #[case::its_code("web/main.py", 0, true)]
+#[case::its_settings("web/settings.yaml", 0, true)]
 #[case::another_folder("tools/main.py", 0, false)]
 fn gate_names_a_change_to_the_sources_of_a_built_service(#[case] file: &str, #[case] code: i32, #[case] is_named: bool) {
     let steps = r#"Then the log of the workload "web" contains "connected" within 5 seconds"#;
@@ -138,4 +139,36 @@ fn gate_names_a_change_to_the_sources_of_a_built_service(#[case] file: &str, #[c
     let answer = repository.run("gate --base HEAD~1 --format json");
     answer.is(code, &[]);
     assert_eq!(answer.output.contains("both versions of service web get the same image"), is_named, "{}", answer.output);
+}
+
+#[rstest]
+#[case::an_argument("web: {build: {context: ., args: [A=2]}}", 4)]
+#[case::its_target("web: {build: {context: ., args: [A=1], target: debug}}", 4)]
+#[case::its_context("web: {build: {context: other, args: [A=1]}}", 4)]
+#[case::only_the_form("web: {build: {context: ., args: {A: 1}}}", 0)]
+fn gate_names_a_change_to_the_build_of_a_service(#[case] service: &str, #[case] code: i32) {
+    let steps = r#"Then the log of the workload "web" contains "connected" within 5 seconds"#;
+    let dockerfiles = [("Dockerfile", "FROM scratch\n"), ("other/Dockerfile", "FROM busybox\n")];
+    let repository = compose_shop("  web: {build: {context: ., args: [A=1]}}\n", "", steps, &dockerfiles);
+    repository.commit();
+    repository.write(&[("compose.yaml", &format!("{REDIS}  {service}\n"))]);
+    repository.commit();
+
+    let answer = repository.run("gate --base HEAD~1 --format json");
+    answer.is(code, &[]);
+    assert_eq!(answer.output.contains("both versions of service web get the same image"), code == 4, "{}", answer.output);
+}
+
+#[rstest]
+#[case("web", true)]
+#[case("redis", false)]
+fn a_procedure_in_an_application_names_what_ran_for_its_image(#[case] service: &str, #[case] is_named: bool) {
+    let script = format!("until docker compose exec -T {service} true; do sleep 0.2; done");
+    let steps = format!("When the document's commands are run\n\"\"\"\n{script}\n\"\"\"\nThen Redis is ready within 60 seconds");
+    let web = "  web: {build: ., environment: [REDIS_HOST=redis], stop_grace_period: 1s}\n";
+    let answer = compose_shop(web, "images: {web: app/start}", &steps, &[("app/start", "#!/bin/sh\nexec sleep 99\n")]).run("verify shop");
+
+    answer.is(0, &[]);
+    let output = answer.output.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert_eq!(output.contains("with a program in place of"), is_named, "{output}");
 }

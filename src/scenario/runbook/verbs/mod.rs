@@ -36,7 +36,7 @@ mod yaml;
 use super::{scope::Scope, tools::Tool, wire::Tag};
 use crate::{
     config_file::not_under_start,
-    manifest::{Object, Workload},
+    manifest::{Object, ObjectKey, Workload},
     targets::{Applied, ContainerRef, Target},
 };
 pub(super) use docker::refusal as refusal_by_docker;
@@ -50,6 +50,8 @@ use tokio::sync::mpsc;
 pub(crate) struct Lifecycle {
     pub(crate) stopped: Vec<ContainerRef>,
     pub(crate) started: Vec<ContainerRef>,
+    /// The Compose services in whose containers it has run a command.
+    pub(crate) entered: Vec<ObjectKey>,
 }
 
 /// One call of `kubectl`: where it works, where it was called, and its three streams.

@@ -9,7 +9,7 @@ use crate::{
         redact::Redactor,
         root::Under as _,
     },
-    manifest::{ObjectKey, Place},
+    manifest::{Object, ObjectKey, Place, Roles},
     plan::{mutants::Change, spec::declare},
     scenario::{
         runbook::{Block, Document, KubectlCall, MarkdownError, Runbook},
@@ -202,6 +202,9 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     if output.calls.iter().any(|call| !call.lifecycle.stopped.is_empty()) {
         world.stage.assumed.touch(Topic::Stop);
     }
+    if output.calls.iter().any(|call| enters_application(&world.stage, call)) {
+        world.stage.assumed.touch(Topic::Applications);
+    }
     watch::poll_redis(world).await;
     if let Some(run) = &world.engine.run {
         output.calls.iter().for_each(|call| record_stops(run, call));
@@ -249,12 +252,30 @@ fn last_output(output: &str, redactor: &Redactor) -> String {
     format!("its last output: {shown}")
 }
 
-/// The content of the Compose files, and of the `.env` beside each.
+/// Whether the call has run a command in a Compose service that is no Redis or Sentinel.
+fn enters_application(stage: &Stage, call: &KubectlCall) -> bool {
+    let is_server = |key: &ObjectKey| stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.workload == *key));
+    !call.lifecycle.entered.iter().all(is_server)
+}
+
+/// The content of the Compose files, of their env files, and of the files that a Redis or Sentinel mounts.
 fn project_files(world: &World) -> Vec<Option<Vec<u8>>> {
+    let set = world.stage.scope_of_runbooks().set;
+    let services: Vec<&Object> = set.objects.iter().filter(|object| object.is_of_compose()).collect();
+    if services.is_empty() {
+        return Vec::new();
+    }
+
     let mut files = BTreeSet::new();
-    for service in world.stage.scope_of_runbooks().set.objects.iter().filter(|object| object.is_of_compose()) {
+    for service in &services {
         files.extend([service.place.file.to_path_buf(), service.place.file.with_file_name(".env")]);
     }
+    let of_servers = set.relevant(&Roles::of(&set)).set;
+    for object in of_servers.objects.iter().chain(services) {
+        files.extend(object.places.values().map(|place| place.file.to_path_buf()));
+    }
+    // A path of the project may be a device, or lie outside what the run may read.
+    files.retain(|file| world.stage.trust().admits_path(file) && file.under(world.stage.trust().root()).is_file());
     files.iter().map(|file| std::fs::read(file.under(world.stage.trust().root())).ok()).collect()
 }
 

@@ -23,6 +23,7 @@ pub(super) async fn exec(call: &mut Call, naming: Naming, args: &Args) -> Result
         return Err(Halt::refused(format!("exec --user {user}"), "a command runs only as the user of its service; leave the flag out"));
     }
 
+    call.lifecycle.entered.push(container.service.key());
     let output = execute(call, naming, args, &container.reference, command).await?;
     show(call, output).await
 }

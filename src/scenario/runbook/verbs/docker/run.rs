@@ -102,6 +102,7 @@ async fn pod_of_service(call: &mut Call, name: &str, args: &Args) -> Result<Valu
         await_conditions(call, &services).await?;
     }
 
+    call.lifecycle.entered.push(services[0].key());
     let mut spec = services[0].json["spec"]["template"]["spec"].clone();
     pointer::remove(&mut spec, "/containers/0/readinessProbe");
     if services[0].has_bind_mounts() {
