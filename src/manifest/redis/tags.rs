@@ -76,6 +76,9 @@ const EARLY_SETTINGS: &[((u32, u32), &str)] = &[
         shutdown-timeout zset-max-listpack-entries zset-max-listpack-value",
     ),
 ];
+/// The same for the options of `sentinel` lines.
+const SENTINEL_OPTIONS: &[((u32, u32), &str)] =
+    &[((6, 2), "announce-hostnames resolve-hostnames sentinel-pass sentinel-user"), ((7, 0), "master-reboot-down-after-period")];
 /// The commands and subcommands that came with a version of Redis.
 const NEW_COMMANDS: &[((u32, u32), &str)] = &[
     ((6, 0), "ACL HELLO LPOS"),
@@ -211,7 +214,7 @@ impl ImageRef {
     pub(crate) fn lacks_setting(&self, name: &str) -> bool {
         let newest = self.versions()[1];
         let has_it = |names: &str| names.split_whitespace().any(|new| new == name);
-        let is_early = EARLY_SETTINGS.iter().any(|(since, names)| has_it(names) && newest < *since);
+        let is_early = EARLY_SETTINGS.iter().chain(SENTINEL_OPTIONS).any(|(since, names)| has_it(names) && newest < *since);
         // A version between two rows may have a setting of the later one.
         let is_late = VERSIONS.windows(2).any(|rows| has_it(rows[1].new_settings) && newest <= rows[0].since);
         self.family() == Some(Family::Redis) && (is_early || is_late)
@@ -283,6 +286,8 @@ mod tests {
     #[case("redis:6.2.14", "shutdown-timeout", true)]
     #[case("redis:6", "lazyfree-lazy-user-flush", false)]
     #[case("redis:7.0", "shutdown-timeout", false)]
+    #[case("redis:6.0", "resolve-hostnames", true)]
+    #[case("redis:6", "resolve-hostnames", false)]
     #[case("redis:7.2", "hide-user-data-from-log", true)]
     #[case("redis:7", "hide-user-data-from-log", false)]
     #[case("redis:8.0", "replica-full-sync-buffer-limit", false)]

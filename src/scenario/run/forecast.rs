@@ -7,7 +7,10 @@ use crate::{
     },
     manifest::{ManifestSet, Roles, Surroundings, Workload, complete, json::text},
     rules::{self, Category},
-    scenario::{case::Subject, steps::stage::invented::invented_config},
+    scenario::{
+        case::Subject,
+        steps::stage::{assumed::of_later_settings, invented::invented_config},
+    },
     targets::image::Programs,
     verdicts::finding::{Finding, Severity},
 };
@@ -50,6 +53,11 @@ pub(crate) async fn obstacles(subject: &Subject, stand_ins: Option<&Programs>) -
         let ignored = workload.object.ignored_fields().into_iter();
         let decisive = ignored.filter(|record| record.effect == Effect::Decides && matches!(record.topic, Topic::Any | Topic::Start));
         lines.extend(decisive.map(|record| record.text));
+
+        let own_image = workload.object.str_at(&format!("{}/image", server.id.pointer)).unwrap_or_default();
+        if stand_ins.is_some() && !Programs::is_configured(&subject.config.images, own_image) {
+            lines.extend(of_later_settings(own_image, server).into_iter().map(|record| record.text));
+        }
 
         for container in workload.containers().filter(|container| container.pointer == server.id.pointer || roles.is_awaited(container)) {
             let image = text(container.json, "/image");

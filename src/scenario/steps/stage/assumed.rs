@@ -2,7 +2,12 @@
 
 use crate::{
     base::assumption::{Assumption, Claim, Effect, Kind, Topic, hold},
-    manifest::{Container, Object, Workload, compose::BuiltImage, json::text, roles::Volume},
+    manifest::{
+        Container, Object, Workload,
+        compose::BuiltImage,
+        json::text,
+        roles::{Server, Volume},
+    },
     rules::push_new,
     scenario::steps::{
         Circumstance, Failure, Step, needs_applications,
@@ -118,6 +123,22 @@ fn topics_of_steps(stage: &Stage) -> Vec<Topic> {
 /// Whether programs of this machine run in place of the image, without the user having chosen them.
 pub(crate) fn is_stand_in(stage: &Stage, applied: &Applied, image: &str) -> bool {
     applied.stand_ins.contains(image) && !Programs::is_configured(&stage.case.subject.config.images, image)
+}
+
+/// A record for each setting on which the image of a server would exit, and with which a stand-in starts.
+pub(crate) fn of_later_settings(image: &str, server: &Server) -> Vec<Assumption> {
+    let config = &server.config;
+    let settings = config.names().filter(|name| config.unknown(name).is_none());
+    let sentinel_options = config.settings("sentinel").iter().filter_map(|line| line.values.first()).map(String::as_str);
+
+    let mut records = Vec::new();
+    for name in settings.chain(sentinel_options).filter(|name| server.id.image.lacks_setting(name)) {
+        let place = server.place_of_setting(name);
+        let text =
+            format!("{image} is too old for `{name}` ({place}), and only its stand-in starts with it; remove it, or use a later image");
+        records.push(Assumption::new(Kind::OtherVersion, Effect::Decides, name, text));
+    }
+    records
 }
 
 /// The records that follow from applying these objects.
