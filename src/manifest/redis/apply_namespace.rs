@@ -84,7 +84,9 @@ impl ManifestSet {
         let is_unanimous = named.iter().all(|(other, _)| other == namespace);
         // Such a name leads to the object that is there already. This also rules out `default`.
         let is_taken = unplaced.iter().any(|object| index.named(object.kind(), namespace, object.name()).is_some());
-        if !is_unanimous || is_taken || self.is_misspelt(namespace, &services) {
+        // A client that is applied with the servers expects them in `default`. Their own names may be left from a tutorial.
+        let is_expected_in_default = named_namespaces(unplaced.iter().copied(), &services).iter().any(|(other, _)| *other == DEFAULT);
+        if !is_unanimous || is_taken || is_expected_in_default || self.is_misspelt(namespace, &services) {
             return None;
         }
         Some(((*namespace).to_owned(), place.clone()))
@@ -175,6 +177,7 @@ mod tests {
     #[case::two_namespaces("redis.shop.svc,redis.blog.svc", "", None, "default")]
     #[case::only_a_client("redis-0.redis", CLIENT, None, "default")]
     #[case::a_client_that_disagrees(OWN, CLIENT, None, "shop")]
+    #[case::a_client_that_names_default(OWN, &CLIENT.replace("blog", "default"), None, "default")]
     #[case::mistyped("redis.payemnts.svc", "{apiVersion: v1, kind: Namespace, metadata: {name: payments}}", None, "default")]
     #[case::declared("redis.payments.svc", "{apiVersion: v1, kind: Namespace, metadata: {name: payments}}", None, "payments")]
     #[case::mistyped_for_a_client("redis.payemnts.svc", &CLIENT.replace("blog", "payments"), None, "default")]
