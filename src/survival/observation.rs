@@ -72,6 +72,9 @@ pub(crate) struct Observation {
     pub(crate) failed_job_exit: Option<i32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) early_starts: Vec<EarlyStart>,
+    /// The workloads that have no run of their own, and are not in the Cluster that ran.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) outside_cluster: Vec<String>,
     pub(crate) route: ClientRoute,
     /// The deployment before the event.
     pub(crate) before: Settling,

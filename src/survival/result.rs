@@ -159,6 +159,10 @@ pub(crate) enum SymptomKind {
     Limit(Limit),
     /// The run had to form the Redis Cluster.
     ClusterNotFormed,
+    /// A node for which the result was to stand is not in the Cluster.
+    OutsideCluster {
+        node: usize,
+    },
     /// The run had to start a workload again after Redis.
     StartedEarly {
         start: usize,

@@ -22,6 +22,16 @@ impl Command {
         self.is_given("cluster create")
     }
 
+    /// A variable may hold further options.
+    pub(crate) fn creates_only_masters(&self) -> bool {
+        self.is_given("cluster-replicas 0") || self.creates_cluster() && self.variables.is_empty()
+    }
+
+    pub(crate) fn adds_replicas(&self) -> bool {
+        let at_creation = self.is_given("cluster-replicas") && !self.is_given("cluster-replicas 0");
+        at_creation || ["cluster-slave", "cluster-replica", "cluster replicate"].iter().any(|words| self.is_given(words))
+    }
+
     /// The hosts among its words that have the form `HOST:PORT`.
     pub(crate) fn node_hosts(&self) -> Vec<&str> {
         let pairs = self.words.iter().flat_map(|word| word.split_whitespace()).filter_map(|word| word.rsplit_once(':'));

@@ -1,9 +1,10 @@
 //! A line break separates `redis-cli --cluster create` from its nodes.
 
-use super::cluster_not_formed::{self, blame, name_of, setups};
+use super::cluster_not_formed::{blame, formed_by_run, name_of, setups};
 use crate::{
     manifest::{Source, Workload},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
+    survival::result::SymptomKind,
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -22,11 +23,14 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    if context.symptom.kind != SymptomKind::ClusterNotFormed {
+        return None;
+    }
     let (name, _) = context.observation.failed_job.as_ref()?;
     setups(context.facts).find(|setup| setup.object.name() == name && is_cut(context.facts, setup))?;
 
     // The command fails before it uses any address.
-    let explanation = (cluster_not_formed::RULE.confirm)(context)?;
+    let explanation = formed_by_run(context)?;
     Some(Explanation { fix: None, sources: Vec::new(), ..explanation })
 }
 

@@ -20,7 +20,20 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    (context.symptom.kind == SymptomKind::ClusterNotFormed).then_some(())?;
+    match context.symptom.kind {
+        SymptomKind::ClusterNotFormed => formed_by_run(context),
+        SymptomKind::OutsideCluster { node } => outside_cluster(context, &context.observation.outside_cluster[node]),
+        _ => None,
+    }
+}
+
+fn outside_cluster(context: &Context<'_>, workload: &str) -> Option<Explanation> {
+    let node = context.facts.roles.redis.iter().find(|redis| redis.server.id.workload.to_string() == workload)?;
+    let explanation = Explanation::new(&node.server, "the Cluster that ran does not have this node, so it was not tested");
+    Some(explanation.fix("Check that it starts, and that the set-up names it. Test a second Cluster from files of its own."))
+}
+
+pub(super) fn formed_by_run(context: &Context<'_>) -> Option<Explanation> {
     let view = &context.observation.before.view;
     let formed = format!(
         "the run formed it as an administrator would, with {} masters and {} replicas",
@@ -33,7 +46,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         );
     };
 
-    let setup = setups(context.facts).find(|setup| setup.object.name() == name)?;
+    // The pods of the servers may have the set-up too.
+    let setup = setups(context.facts).chain(context.facts.set.all.workloads()).find(|setup| setup.object.name() == name)?;
     let commands = context.facts.set.commands(&setup);
     let ending = context.observation.failed_job_exit.map(|code| format!(" exited with code {code} and")).unwrap_or_default();
     let why = format!("{}{ending} did not form the cluster, so {formed}", name_of(&setup));

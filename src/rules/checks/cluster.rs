@@ -35,23 +35,13 @@ impl<'a> Facts<'a> {
             return false;
         }
         let commands: Vec<Command> = self.cluster_setups().iter().flat_map(|setup| Script::all_commands(self.set, setup)).collect();
-        if commands.iter().any(adds_replicas) {
+        if commands.iter().any(Command::adds_replicas) {
             return false;
         }
 
         let namespace = &self.redis.server.id.workload.namespace;
         let nodes = self.roles.redis.iter().filter(|redis| redis.is_cluster() && redis.server.id.workload.namespace == *namespace);
         let count = nodes.map(|redis| redis.server.replicas).sum::<Option<u64>>();
-        commands.iter().any(creates_only_masters) || count.is_some_and(|count| count < FEWEST_NODES_WITH_REPLICAS)
+        commands.iter().any(Command::creates_only_masters) || count.is_some_and(|count| count < FEWEST_NODES_WITH_REPLICAS)
     }
-}
-
-/// A variable may hold further options.
-fn creates_only_masters(command: &Command) -> bool {
-    command.is_given("cluster-replicas 0") || command.is_given("cluster create") && command.variables.is_empty()
-}
-
-fn adds_replicas(command: &Command) -> bool {
-    let at_creation = command.is_given("cluster-replicas") && !command.is_given("cluster-replicas 0");
-    at_creation || ["cluster-slave", "cluster-replica", "cluster replicate"].iter().any(|words| command.is_given(words))
 }

@@ -154,6 +154,13 @@ impl Checked {
             };
             self.symptoms.push(Symptom { kind: SymptomKind::ClusterNotFormed, severity, text: "no cluster node had slots".into() });
         }
+        // A Cluster that is not healthy has a finding that says why.
+        if before.problems.is_empty() {
+            for (node, workload) in observation.outside_cluster.iter().enumerate() {
+                let text = format!("{workload} is not in the Cluster");
+                self.symptoms.push(Symptom { kind: SymptomKind::OutsideCluster { node }, severity: Severity::Untested, text });
+            }
+        }
     }
 
     /// Parts that did not run, and Services that lead to replicas.

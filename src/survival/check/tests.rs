@@ -42,6 +42,12 @@ fn problem(kind: ProblemKind) -> Problem {
     Problem::of(kind, &Member::default(), String::new())
 }
 
+#[test]
+fn a_result_does_not_stand_for_a_node_outside_the_cluster() {
+    let observation = Observation { outside_cluster: vec!["Deployment default/d".into()], ..observed(Event::PodDeleted, &[]) };
+    assert!(!is_green(&observation));
+}
+
 proptest! {
     #![proptest_config(crate::seeded(256))]
 

@@ -9,7 +9,7 @@ use crate::{
     manifest::Object,
     survival::{
         Error, Result,
-        observation::{EarlyStart, Settling},
+        observation::{EarlyStart, Log, Settling},
         topology::SLOTS,
         traffic::Answer,
         view::{Member, Redis, View},
@@ -100,7 +100,7 @@ impl Run {
         if has_slots(&nodes) {
             return Ok(Forming::ByManifests(early_starts));
         }
-        let failed = self.first_failure(&setups).await?;
+        let failed = self.first_failure(&setups).await?.or_else(|| self.failure_in_server_pods());
         self.join(&nodes).await?;
 
         let until = self.deployment.now_ms() + self.timeouts.slack;
@@ -176,9 +176,16 @@ impl Run {
         Ok(None)
     }
 
+    /// The log of such a set-up is mixed with that of the server, so it does not show whose fault that is.
+    fn failure_in_server_pods(&self) -> Option<FailedSetup> {
+        let workload = setup::in_server_pods(&self.plan.set, &self.plan.roles).filter(|workload| self.plan.can_run(workload))?;
+        Some(FailedSetup { name: workload.name().to_owned(), log: Log::default(), exit_code: None })
+    }
+
     /// Does what `redis-cli --cluster create` does.
     async fn join(&self, nodes: &[Member]) -> Result {
-        let (masters, replicas) = nodes.split_at(if nodes.len() >= WITH_REPLICAS { nodes.len() / 2 } else { nodes.len() });
+        let has_replicas = nodes.len() >= WITH_REPLICAS && !setup::asks_for_masters_only(&self.plan.set);
+        let (masters, replicas) = nodes.split_at(if has_replicas { nodes.len() / 2 } else { nodes.len() });
         for (index, master) in masters.iter().enumerate() {
             let slots = (SLOTS * index / masters.len()..SLOTS * (index + 1) / masters.len()).map(|slot| slot.to_string());
             self.cluster_command(master, "ADDSLOTS", slots.collect()).await?;

@@ -155,6 +155,15 @@ impl Run {
         self.plan.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.replicates)
     }
 
+    /// The workloads for which the result was to stand, and which have not joined this Cluster.
+    pub(super) fn nodes_outside_cluster(&self) -> Vec<String> {
+        if !self.plan.redis.is_cluster() {
+            return Vec::new();
+        }
+        let has_joined = |id: &roles::ContainerId| self.deployment.servers.iter().any(|server| server.role.id == *id);
+        self.plan.represented.iter().filter(|id| !has_joined(id)).map(|id| id.workload.to_string()).collect()
+    }
+
     /// Lets events hit a master that the Redis under test stands for, if the Cluster has made a replica of that Redis.
     pub(super) fn prefer_master(&mut self) {
         let view = self.view();

@@ -200,6 +200,7 @@ impl Run {
             progress.advanced_ms = run.deployment.now_ms();
         }
         run.drop_unrelated()?;
+        run.observation.get_mut().outside_cluster = run.nodes_outside_cluster();
         run.prefer_master();
         run.expect_pods().await?;
         run.expected.unready_replicas = run.view().has_only_master_ready();

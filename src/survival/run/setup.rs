@@ -2,7 +2,7 @@
 
 use super::logs;
 use crate::{
-    manifest::{Index, ManifestSet, Object, Roles, Workload, json},
+    manifest::{Index, ManifestSet, Object, Roles, Workload, json, roles::Command},
     survival::{Result, observation::Log},
     targets::{
         ContainerRef, Target, is_of,
@@ -55,6 +55,25 @@ pub(super) fn may_be_in_pods(set: &ManifestSet) -> bool {
             || json::map(&object.json, "/data").keys().any(|file| file.ends_with(".sh") && workloads.contains(file))
     };
     set.objects.iter().filter(is_used).any(forms_cluster)
+}
+
+/// The workload with a server in whose pods a script or a hook creates the cluster.
+pub(super) fn in_server_pods<'s>(set: &'s ManifestSet, roles: &Roles) -> Option<&'s Object> {
+    let index = Index::of(set);
+    for workload in set.workloads() {
+        let has_node = roles.redis.iter().any(|redis| redis.is_cluster() && redis.server.id.workload == workload.object.key());
+        if has_node && index.commands(&workload).iter().any(|command| command.is_redis_cli() && command.creates_cluster()) {
+            return Some(workload.object);
+        }
+    }
+    None
+}
+
+/// Whether the manifests would form the cluster without replicas.
+pub(super) fn asks_for_masters_only(set: &ManifestSet) -> bool {
+    let index = Index::of(set);
+    let commands: Vec<Command> = set.workloads().flat_map(|workload| index.commands(&workload)).collect();
+    commands.iter().any(Command::creates_only_masters) && !commands.iter().any(Command::adds_replicas)
 }
 
 /// A set-up that did not form the cluster.
@@ -142,6 +161,28 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use serde_json::json;
+
+    /// Six nodes, each of which runs the script before its server.
+    fn nodes(script: &str) -> ManifestSet {
+        let command = format!("{script}; exec redis-server --cluster-enabled yes");
+        let pod = json!({"containers": [{"name": "a", "image": "redis:7", "command": ["sh", "-c", command]}]});
+        let nodes = json!({
+            "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "nodes"},
+            "spec": {"replicas": 6, "template": {"spec": pod}},
+        });
+        ManifestSet::parse(&nodes.to_string(), "a.yaml").expect("manifests")
+    }
+
+    #[rstest::rstest]
+    #[case::by_hand("true", false, false)]
+    #[case::without_the_option("redis-cli --cluster create a:1 b:1 c:1", true, true)]
+    #[case::no_replicas("redis-cli --cluster create $NODES --cluster-replicas 0", true, true)]
+    #[case::replicas("redis-cli --cluster create a:1 b:1 c:1 --cluster-replicas 1", true, false)]
+    fn a_start_script_shows_the_set_up_and_its_layout(#[case] script: &str, #[case] is_setup: bool, #[case] has_only_masters: bool) {
+        let set = nodes(script);
+        assert_eq!(in_server_pods(&set, &Roles::of(&set)).is_some(), is_setup);
+        assert_eq!(asks_for_masters_only(&set), has_only_masters);
+    }
 
     proptest! {
         #![proptest_config(crate::seeded(64))]

@@ -99,6 +99,16 @@ fn the_dry_run_names_a_config_file_that_no_file_holds(#[case] more: &str, #[case
     assert_eq!(answer.output.contains("is in a ConfigMap or Secret that no file holds"), is_named, "{}", answer.output);
 }
 
+#[rstest]
+#[case::before_6_2("redis:6.0", true)]
+#[case::since_6_2("redis:6.2", false)]
+fn the_dry_run_names_an_option_that_the_image_of_a_sentinel_lacks(#[case] image: &str, #[case] is_named: bool) {
+    let script = "echo sentinel resolve-hostnames yes >/tmp/s; echo sentinel monitor m a 6379 1 >>/tmp/s; exec redis-sentinel /tmp/s";
+    let repository = compose([""; 3], &format!("watch: {{image: '{image}', command: [sh, -c, '{script}']}}"));
+    let answer = repository.run("verify . --dry-run");
+    assert_eq!(answer.output.contains("too old for `resolve-hostnames`"), is_named, "{}", answer.output);
+}
+
 #[test]
 fn a_set_up_that_names_each_node_adds_no_run() {
     cluster(Some(CREATE)).run("verify . --event container-killed --dry-run").is(0, &["1 scenario;"]);
@@ -153,6 +163,32 @@ fn a_rule_about_forming_holds_only_if_the_files_do_it(#[case] setup: Option<&str
     let steps = "Given Redis runs\nWhen \"CLUSTER INFO\" is sent to Redis\nThen the field \"cluster_size\" of the answer is 3";
     add_system(&repository, "compose.yaml", steps);
     repository.run("verify own").is(exit, &[words]);
+}
+
+#[rstest]
+#[case::by_role("Given Redis runs", "\"INFO replication\" is sent to each master", "the field \"connected_slaves\" of each answer is 0")]
+#[case::beside_another_redis(
+    "Given Redis \"cache\" runs",
+    "\"CLUSTER INFO\" is sent to Redis \"a\"",
+    "the field \"cluster_size\" of the answer is 3"
+)]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_layout_that_the_run_chose_earns_no_tick(#[case] given: &str, #[case] when: &str, #[case] then: &str) {
+    let cache = if given.contains("cache") { "cache: {image: 'redis:7.0'}" } else { "" };
+    let repository = compose(["--cluster-enabled yes --cluster-node-timeout 2000"; 3], cache);
+    add_system(&repository, "compose.yaml", &format!("{given}\nWhen {when}\nThen {then}"));
+    repository.run("verify own").is(4, &["the run formed the Cluster"]);
+}
+
+#[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_node_that_does_not_join_is_not_tested() {
+    let node = |name: &str| format!("  {name}: {{image: 'redis:7.0', restart: always, command: --appendonly yes --cluster-enabled yes}}\n");
+    let script = "redis-cli --cluster create `echo a b c | sed 's/[abc]/&:6379/g'` --cluster-yes";
+    let nodes = ["a", "b", "c", "d"].map(node).concat();
+    let project = format!("services:\n{nodes}  join: {{image: 'redis:7.0', command: [sh, -c, {script:?}]}}\n");
+    let repository = Repository::of(&[("compose.yaml", &project)]);
+    repository.run("verify . --event container-terminated --format json").is(4, &["does not have this node"]);
 }
 
 #[test]

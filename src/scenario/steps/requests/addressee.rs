@@ -3,7 +3,13 @@
 use crate::{
     base::wait::{Poll, poll},
     manifest::{Place, roles},
-    scenario::steps::{Failure, Step, World, stage::names, survival::deploy, words::Addressee, world::runtime::Instance},
+    scenario::steps::{
+        Failure, Step, World,
+        stage::names,
+        survival::{deploy, interventions},
+        words::Addressee,
+        world::runtime::Instance,
+    },
     survival::{
         run::Run,
         traffic::Endpoint,
@@ -137,6 +143,7 @@ async fn run_of(world: &mut World, is_meant: impl Fn(&roles::Server) -> bool) ->
     plan.redis = redis.clone();
     let (target, client, limit) = (world.stage.target().await?, world.client().await?, world.stage.start_limit()?);
     let other = Rc::new(Box::pin(Run::start(plan, target, client, Some(limit))).await?);
+    Box::pin(interventions::record(world, &other)).await;
     if !other.is_writable() {
         return Err(Failure::violated_at(
             redis.server.id.place.clone(),

@@ -2,7 +2,7 @@
 
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
-    manifest::roles::{Server, has_words},
+    manifest::roles::has_words,
     plan::spec::Property,
     scenario::{
         case::{Case, DEPLOYS},
@@ -17,14 +17,26 @@ use crate::{
     },
 };
 
-/// Requests whose answers show how a Cluster was formed.
-const LAYOUT_REQUESTS: [&str; 5] = ["cluster check", "cluster info", "cluster nodes", "cluster shards", "cluster slots"];
+/// Requests and fields that show how a Cluster was formed.
+const LAYOUT_REQUESTS: [&str; 10] = [
+    "cluster check",
+    "cluster info",
+    "cluster nodes",
+    "cluster replicas",
+    "cluster shards",
+    "cluster slaves",
+    "cluster slots",
+    "connected_slaves",
+    "info replication",
+    "role",
+];
 
 pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Run) {
     let observation = run.observation.borrow().clone();
     let case = &world.stage.case;
     let of_stand_ins = settings_of_later_versions(world, run);
-    world.stage.assumed.extend(assumptions(case, &observation).into_iter().chain(of_stand_ins));
+    let has_acted = world.fault.has_acted_before(world.step);
+    world.stage.assumed.extend(assumptions(case, &observation, has_acted).into_iter().chain(of_stand_ins));
 
     // An event reports them among its own findings.
     let has_failure = observation.failed_job.is_some() || !observation.early_starts.is_empty();
@@ -50,23 +62,17 @@ fn settings_of_later_versions(world: &World, run: &Run) -> Vec<Assumption> {
     let view = run.view();
     let mut records = Vec::new();
     for server in run.deployment.servers.iter().filter(|server| view.members.iter().any(|one| server.runs(one) && one.answers())) {
-        let Server { id, config, .. } = &server.role;
+        let id = &server.role.id;
         let image = run.plan.set.get(&id.workload).and_then(|object| object.str_at(&format!("{}/image", id.pointer))).unwrap_or_default();
-        if !assumed::is_stand_in(&world.stage, &run.plan.applied, image) {
-            continue;
-        }
-
-        for name in config.names().filter(|name| id.image.lacks_setting(name) && config.unknown(name).is_none()) {
-            let place = server.role.place_of_setting(name);
-            let text =
-                format!("{image} is too old for `{name}` ({place}), and only its stand-in starts with it; remove it, or use a later image");
-            records.push(Assumption::new(Kind::OtherVersion, Effect::Decides, name, text));
+        if assumed::is_stand_in(&world.stage, &run.plan.applied, image) {
+            records.extend(assumed::of_later_settings(image, &server.role));
         }
     }
     records
 }
 
-fn assumptions(case: &Case, observation: &Observation) -> Vec<Assumption> {
+/// `has_acted` says that a `When` step came before this start. The scenario then tests its own way to deploy.
+fn assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<Assumption> {
     let effect = |is_about_it: bool| if is_about_it || case.is_tagged(DEPLOYS) { Effect::Decides } else { Effect::Helps };
     let mut records = Vec::new();
 
@@ -80,7 +86,8 @@ fn assumptions(case: &Case, observation: &Observation) -> Vec<Assumption> {
             Some((name, _)) => format!("{name} did not form the Cluster, so the run did; its log is in the evidence"),
             None => "the run formed the Cluster, because nothing that ran here does; add a job that forms it".to_owned(),
         };
-        records.push(Assumption::new(Kind::Invented, effect(may_be_about_forming(case, observation)), "that the Cluster is formed", text));
+        let is_about_it = !case.is_generic() && (has_acted || may_be_about_forming(case, observation));
+        records.push(Assumption::new(Kind::Invented, effect(is_about_it), "that the Cluster is formed", text));
     }
     records
 }
@@ -88,7 +95,7 @@ fn assumptions(case: &Case, observation: &Observation) -> Vec<Assumption> {
 /// Without a fault, a scenario checks what the start has left. After a failed set-up, that is the work of the run.
 fn may_be_about_forming(case: &Case, observation: &Observation) -> bool {
     let steps = &case.scenario.steps;
-    if steps.have(Property::InjectsFault) || case.is_generic() {
+    if steps.have(Property::InjectsFault) {
         return false;
     }
     let mut texts = steps.iter().flat_map(|step| [&step.value].into_iter().chain(&step.docstring));
