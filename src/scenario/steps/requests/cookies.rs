@@ -50,15 +50,15 @@ impl Cookies {
     }
 }
 
-/// Says on the tick that a request was refused or redirected while a cookie stayed behind.
+/// Says on the tick that a cookie stayed behind. Any status may follow from that, such as 200 with an empty cart.
 pub(super) fn qualify_pass(world: &mut World) {
-    let refusal = Cookies::of(world).jar().refusal.clone();
-    if let Some(refusal) = refusal {
-        caveat::add(world, format!("although a cookie was not sent ({})", refusal.cookie.remedy), refusal.text());
+    let answer = Cookies::of(world).jar().doubtful.clone();
+    if let Some(answer) = answer {
+        caveat::add(world, format!("although a cookie was not sent ({})", answer.cookie.remedy), answer.text());
     }
 }
 
-/// After such a refusal, a wrong answer is no violation.
+/// After a refusal or a redirect without a cookie, a wrong answer is no violation.
 pub(super) fn explain(world: &World, failure: Failure) -> Failure {
     let refusal = Cookies::of(world).jar().refusal.clone();
     failure.held_against(refusal.map(|refusal| Assumption::hindering(Kind::Ignored, "cookies", refusal.text())))
@@ -75,16 +75,18 @@ pub(super) struct OutgoingRequest {
 struct WithheldCookie {
     name: String,
     remedy: &'static str,
+    /// The request went to the host that set it.
+    is_of_host: bool,
 }
 
 /// An answer that a withheld cookie may have caused.
 #[derive(Clone)]
-struct CookieRefusal {
+struct AnswerWithoutCookie {
     status: u16,
     cookie: WithheldCookie,
 }
 
-impl CookieRefusal {
+impl AnswerWithoutCookie {
     fn text(&self) -> String {
         format!(
             "a request without the cookie {} of an earlier answer got status {} ({})",
@@ -97,8 +99,10 @@ impl CookieRefusal {
 struct CookieJar {
     sends_cookies: bool,
     stored: Vec<StoredCookie>,
-    /// The first one of the scenario.
-    refusal: Option<CookieRefusal>,
+    /// The first refusal or redirect of the scenario.
+    refusal: Option<AnswerWithoutCookie>,
+    /// The first answer that is one, or whose request lacked a cookie of its own host.
+    doubtful: Option<AnswerWithoutCookie>,
 }
 
 impl CookieJar {
@@ -115,11 +119,12 @@ impl CookieJar {
         let mut pairs = Vec::new();
         let mut withheld = None;
         for cookie in for_path {
-            if self.sends_cookies && cookie.host.as_ref().is_none_or(|host| *host == address.host) {
+            let is_of_host = cookie.host.as_ref().is_none_or(|host| *host == address.host);
+            if self.sends_cookies && is_of_host {
                 pairs.push(format!("{}={}", cookie.name, cookie.value));
-            } else {
+            } else if is_of_host || withheld.is_none() {
                 let remedy = if self.sends_cookies { SAME_HOST } else { KEEP_COOKIES };
-                withheld.get_or_insert(WithheldCookie { name: cookie.name.clone(), remedy });
+                withheld = Some(WithheldCookie { name: cookie.name.clone(), remedy, is_of_host });
             }
         }
 
@@ -133,8 +138,12 @@ impl CookieJar {
 
     fn store(&mut self, sent: OutgoingRequest, answer: &HttpAnswer, now: Timestamp) {
         let may_ask_for_login = matches!(answer.status, 301..=303 | 307 | 308 | 401 | 403);
-        if may_ask_for_login && let Some(cookie) = sent.withheld {
-            self.refusal.get_or_insert(CookieRefusal { status: answer.status, cookie });
+        if let Some(cookie) = sent.withheld.filter(|cookie| may_ask_for_login || cookie.is_of_host) {
+            let without_cookie = AnswerWithoutCookie { status: answer.status, cookie };
+            if may_ask_for_login && self.refusal.is_none() {
+                self.refusal = Some(without_cookie.clone());
+            }
+            self.doubtful.get_or_insert(without_cookie);
         }
 
         let address = Address::of(&sent.request);
@@ -281,6 +290,16 @@ mod tests {
         let mut jar = after_login(sends_cookies, &["id=1; Path=/"]);
         jar.store(jar.outgoing(&request(url), at(1)), &answer(status, &[]), at(1));
         assert_eq!(jar.refusal.map(|refusal| refusal.cookie.remedy), remedy);
+    }
+
+    #[rstest]
+    #[case::dropped(false, "shop:80/cart", true)]
+    #[case::sent(true, "shop:80/cart", false)]
+    #[case::of_another_host(false, "admin:80/cart", false)]
+    fn a_success_without_the_cookie_limits_only_the_tick(#[case] sends_cookies: bool, #[case] url: &str, #[case] is_doubtful: bool) {
+        let mut jar = after_login(sends_cookies, &["id=1; Path=/"]);
+        jar.store(jar.outgoing(&request(url), at(1)), &answer(200, &[]), at(1));
+        assert_eq!((jar.doubtful.is_some(), jar.refusal.is_some()), (is_doubtful, false));
     }
 
     proptest::proptest! {
