@@ -1,17 +1,20 @@
 //! Verdicts that are known already: of the same manifests, programs and images. The state after one change is that before the next.
 
-use super::digest::digest;
+use super::{digest::digest, state::State, version::Version};
 use crate::{
+    base::root::Under as _,
+    config_file::Config,
+    manifest::{ManifestSet, compose::BuiltImage, inputs::files_below, normal},
     scenario::protocol::{RemarkKind, Results},
     targets::{
         image::{PROGRAMS, cache, is_without_registries},
-        image_store::Store,
+        image_store::{Docker, Store},
     },
     verdicts::{Outcome, ScenarioResult, survival::Fate},
 };
 use std::{
     cell::RefCell,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     env, fs,
     hash::Hash,
     io,
@@ -54,6 +57,68 @@ impl VerdictCache {
             tracing::debug!(%error, "verdicts are not kept");
         }
     }
+}
+
+/// Docker's images. A run prefers them to those of our cache, which learns of a new build only in that run.
+pub(super) struct DockerImages {
+    docker: Option<Docker>,
+    /// Docker is asked once for each name.
+    ids: RefCell<BTreeMap<String, Option<String>>>,
+}
+
+impl DockerImages {
+    pub(super) fn find() -> Self {
+        let docker = which::which("docker").ok().filter(|_| !is_without_registries()).map(Docker::by);
+        Self { docker, ids: RefCell::default() }
+    }
+
+    /// The ids of those that a run of this state may start.
+    pub(super) fn of(&self, state: &State) -> BTreeSet<(String, String)> {
+        let mut ids = self.of_set(&state.needed);
+        if state.has_guarantees || state.rendered.subject.runs_applications() {
+            ids.extend(self.of_set(&state.rendered.set));
+        }
+        for variant in state.variants.values() {
+            ids.extend(self.of_set(variant));
+        }
+        ids
+    }
+
+    fn of_set(&self, set: &ManifestSet) -> BTreeSet<(String, String)> {
+        let mut found = BTreeSet::new();
+        let Some(docker) = &self.docker else { return found };
+        let mut known = self.ids.borrow_mut();
+        for container in set.workloads().flat_map(|workload| workload.containers()) {
+            let image = container.json["image"].as_str().unwrap_or_default();
+            let name = BuiltImage::of(image).map_or_else(|| image.to_owned(), |built| built.name());
+            if let Some(id) = known.entry(name.clone()).or_insert_with(|| docker.id_of(&name)) {
+                found.insert((name, id.clone()));
+            }
+        }
+        found
+    }
+}
+
+/// Changes with the programs under `images:`. One of the repository counts with its folder, which it sees in its pod.
+pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file: &Path) -> String {
+    let mut installed = Vec::new();
+    let mut contents = Vec::new();
+    for program in config.images.values() {
+        let is_in_path = program.components().count() == 1;
+        let path = if is_in_path { which::which(program).unwrap_or_default() } else { normal(&program.under(version.root())) };
+        let is_in_repository = path.starts_with(&version.top) || path.starts_with(&version.top_of_base);
+        let Some(folder) = path.parent().filter(|_| is_in_repository) else {
+            installed.push(identity(&path));
+            continue;
+        };
+
+        // The copy of the config file names the folders of this run.
+        let mut files = files_below(folder, version.root());
+        files.retain(|file| !file.is_symlink() && file.is_file() && file.file_name() != config_file.file_name());
+        files.sort();
+        contents.extend(files.iter().map(|file| digest((file.strip_prefix(folder).ok(), fs::read(file).ok()))));
+    }
+    digest((installed, contents))
 }
 
 /// Whether the `other` version has each bad result of this verdict too.
@@ -163,6 +228,19 @@ mod tests {
             ScenarioResult::sample(id, if violated.contains(&id) { failure } else { Outcome::Passed })
         };
         Results { scenarios: vec![result("JOB-1"), result("JOB-2")], ..Results::default() }
+    }
+
+    #[test]
+    fn a_new_build_in_docker_gives_another_key() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let pod = "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {containers: [{name: a, image: 'compose-build:shop.web'}]}}";
+        let set = ManifestSet::parse(pod, Path::new("pod.yaml")).expect("a pod");
+        for id in ["old", "new"] {
+            let program = folder.path().join(id);
+            crate::write_script(&program, &format!("#!/bin/sh\necho '[{{\"Id\": \"{id}\"}}]'\n"));
+            let images = DockerImages { docker: Some(Docker::by(program)), ids: RefCell::default() };
+            assert_eq!(images.of_set(&set), BTreeSet::from([("shop-web".to_owned(), id.to_owned())]));
+        }
     }
 
     #[rstest::rstest]

@@ -4,7 +4,7 @@ use super::{
     budget::PodBudget,
     digest::digest,
     jobs::Job,
-    past::{VerdictCache, is_confirmed_by},
+    past::{DockerImages, VerdictCache, digest_of_programs, is_confirmed_by},
     request::Request,
     set::Set,
     state::State,
@@ -34,6 +34,9 @@ pub(super) struct Runs<'r> {
     pub(super) asked: &'r Request<'r>,
     pub(super) cache: VerdictCache,
     budget: PodBudget,
+    docker_images: DockerImages,
+    /// Of each version, a digest of the programs under `images:`.
+    programs: [String; 2],
 }
 
 /// What a run would start at once if it had the machine for itself.
@@ -111,7 +114,10 @@ impl<'r> Runs<'r> {
     pub(super) fn new(versions: &'r [Version; 2], configs: &'r [Config; 2], asked: &'r Request<'r>) -> Self {
         // A cluster or a namespace is for one run at a time.
         let budget = PodBudget::new(if asked.what.is_local { asked.jobs } else { 1 });
-        Self { versions, configs, asked, cache: VerdictCache::default(), budget }
+        // Without trust, both versions run the programs of the base.
+        let programs =
+            [0, usize::from(asked.trust_change)].map(|side| digest_of_programs(&configs[side], &versions[side], asked.config_file()));
+        Self { versions, configs, asked, cache: VerdictCache::default(), budget, docker_images: DockerImages::find(), programs }
     }
 }
 
@@ -154,7 +160,7 @@ impl JobRun<'_> {
             return Ok(VersionVerdict::default());
         }
         let options = self.options_with_events(version);
-        let key = self.key(version.side, (&state.name, &state.places), &options);
+        let key = self.key(version.side, (&state.name, &state.places, self.runs.docker_images.of(state)), &options);
         if let Some(known) = self.cached(&key) {
             known.scenarios.iter().for_each(|result| (self.on_scenario)(version.side, result.clone()));
             return Ok(VersionVerdict { results: known, new_key: None });
@@ -232,7 +238,8 @@ impl JobRun<'_> {
         let mut options = self.options(version, &self.what(version).of_a_path());
         options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
         options.comparison.is_old_supplied = true;
-        let key = self.key(1, (&self.set.name, &old.content, &new.places, &running), &options);
+        let images = [old, new].map(|state| self.runs.docker_images.of(state));
+        let key = self.key(1, (&self.set.name, &old.content, &new.places, &running, images), &options);
         if let Some(known) = self.cached(&key) {
             return Ok(known);
         }
@@ -304,8 +311,8 @@ impl JobRun<'_> {
 
     /// The name of a verdict in the cache. Of the limits, the failover time of an operator decides it, and the trust decides what may run.
     fn key(&self, side: usize, content: impl Hash, options: &Options) -> String {
-        let Runs { configs, asked, .. } = self.runs;
-        digest((content, &configs[side].limits, options, asked.trust_change, asked.variables))
+        let Runs { configs, asked, programs, .. } = self.runs;
+        digest((content, &configs[side].limits, &programs[side], options, asked.trust_change, asked.variables))
     }
 
     fn cached(&self, key: &str) -> Option<Results> {

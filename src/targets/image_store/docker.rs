@@ -72,6 +72,16 @@ impl Docker {
         }
     }
 
+    /// The id of the image that Docker has under this name, unless that is a stand-in.
+    pub(crate) fn id_of(&self, image: &str) -> Option<String> {
+        let name = Reference::parse(image).ok()?.to_string();
+        let description = self.inspect(&name, INSPECT).ok()?.ok()?;
+        if Self::describes_stand_in(&name, &description) {
+            return None;
+        }
+        description[0]["Id"].as_str().map(str::to_owned)
+    }
+
     fn describes_stand_in(image: &str, description: &Value) -> bool {
         description[0]["Config"]["Labels"][STANDS_FOR].as_str().is_some_and(|label| Self::is_stand_in(image, label))
     }

@@ -55,6 +55,21 @@ fn a_program_that_the_change_adds_runs(#[case] arguments: &[&str], #[case] exit:
     assert_eq!(outside.trace().is_some(), exit == 0);
 }
 
+#[test]
+fn a_verdict_is_not_used_for_another_program_at_the_same_path() {
+    let cache = tempfile::tempdir().expect("a folder");
+    let changed = CLAIM.replace("'yes'", "'yes', --maxmemory, 9mb");
+    for outside in [Outside::new(), Outside::new()] {
+        let program = outside.fill("#!/bin/sh\necho ran >OUTSIDE/trace\nexec redis-server \"$@\"\n");
+        let config = "images: {unused: bin/redis-server}\n";
+        let after = [("bin/redis-server", &*program), ("redis-conformance.yaml", config), ("a/r.yaml", &changed)];
+        let shop = history(&[("a/r.yaml", CLAIM)], &after);
+
+        expect(&answer(command(shop.path(), &quick(&[REMEDY])).env("XDG_CACHE_HOME", cache.path())), 0, "nothing got worse");
+        assert!(outside.trace().is_some());
+    }
+}
+
 #[rstest]
 #[case::of_the_base_runs_without_other_variables("base", &[], 0, Some("base\n"))]
 #[case::of_the_base_gets_a_named_variable("base", &["--env", "WORD_OF_CI"], 0, Some("base marker-of-this-machine\n"))]
