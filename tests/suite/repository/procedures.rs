@@ -101,6 +101,7 @@ fn a_file_on_no_volume_is_still_there_after_a_restart() {
 #[case::another_signal("docker kill -s HUP till-redis-1", "only SIGKILL")]
 #[case::another_volume("docker run --rm -v data:/data redis:7.0 true", "name one of these: till_data")]
 #[case::another_network("docker run --rm --network host redis:7.0 true", "name one of these: till_default")]
+#[case::an_address_from_outside("docker run --rm redis:7.0 echo redis://10.213.9.10:6379", "cannot reach 10.213.9.10")]
 #[case::a_second_server("docker compose run --rm redis", "it would not end")]
 #[case::another_daemon("docker --context other exec till-redis-1 true", "`docker --context` was refused")]
 #[case::another_project("docker compose -p other stop", "the project of this scenario is till")]

@@ -23,7 +23,7 @@ Every verb takes {everywhere}. Flags that choose another cluster or user are ref
 These act on the Compose services of the scenario, and never reach a Docker daemon. They answer to the names {docker_names}, {compose_names}.
 
 {docker}
-`up` and `down` belong to `docker compose`, as do {of_compose}. Only `docker` has {of_docker}. Before its verb, `docker compose` takes {compose}. Other projects, files and containers are refused.
+`up` and `down` belong to `docker compose`, as do {of_compose}. Only `docker` has {of_docker}, `cp --quiet`, `ps -f` and the filter `name`. `docker compose rm` needs `--force`. Before its verb, `docker compose` takes {compose}. Other projects, files and containers are refused.
 
 ## Other programs
 

@@ -32,6 +32,8 @@ pub(super) const VERBS: &[(&str, &str)] = &[
     ("up", "detach|d wait no-deps force-recreate no-recreate no-build remove-orphans timeout|t="),
     ("down", "volumes|v remove-orphans timeout|t="),
 ];
+/// The verbs that have fewer flags in `docker compose`, although another verb has those.
+const VERBS_OF_COMPOSE: &[(&str, &str)] = &[("cp", "index="), ("ps", "quiet|q all|a services status= filter= format=")];
 /// The flags between `docker compose` and its verb.
 pub(super) const COMPOSE_FLAGS: &str = "file|f= project-name|p= env-file= profile= ansi= progress=";
 /// The flags of [`VERBS`] that `docker` itself does not know.
@@ -68,7 +70,8 @@ impl Command {
 
         let (verb, rest) = project.words.split_first().ok_or_else(|| unknown(program))?;
         let name = format!("{program} {verb}");
-        let args = match VERBS.iter().find(|(known, _)| *known == verb.as_str()) {
+        let of_compose = VERBS_OF_COMPOSE.iter().filter(|_| naming == Naming::Services);
+        let args = match of_compose.chain(VERBS).find(|(known, _)| *known == verb.as_str()) {
             Some((known, _)) if naming == Naming::Containers && ["up", "down"].contains(known) => return Err(unknown(&name)),
             Some((known, flags)) => Args::of_docker(&name, rest, flags, ["exec", "run"].contains(known))?,
             None if ["version", "--version"].contains(&verb.as_str()) => Args::default(),
@@ -77,6 +80,12 @@ impl Command {
         require_own_flags(naming, &name, &args)?;
         if verb == "up" && !args.is("detach", false)? && !args.is("wait", false)? {
             return Err(Halt::refused(name, "it would not return; add `-d`"));
+        }
+        if name == "docker compose rm" && !args.is("force", false)? {
+            return Err(Halt::refused(name, "it would ask before it removes anything; add `-f`"));
+        }
+        if name == "docker compose ps" && args.all("filter").any(|filter| filter.starts_with("name=")) {
+            return Err(Halt::refused(format!("{name} --filter name"), "only `docker` has this filter; name the service"));
         }
         let other_file = project.all("env-file").find(|file| !Path::new(file).ends_with(".env"));
         if let Some(file) = other_file.filter(|_| verb == "up") {
@@ -191,6 +200,14 @@ mod tests {
     #[rstest::rstest]
     #[case("exec -T shop-redis-1 redis-cli SAVE", Some("`docker exec --no-TTY` is not supported: only `docker compose` has this flag"))]
     #[case("compose run --network shop_default redis true", Some("`docker compose run --network` is not supported: only `docker` has"))]
+    #[case("compose cp -q redis:/data/dump.rdb .", Some("`docker compose cp -q` is not supported"))]
+    #[case("compose ps -f status=running", Some("`docker compose ps -f` is not supported"))]
+    #[case("compose ps --filter name=redis", Some("`docker compose ps --filter name` is not supported"))]
+    #[case("compose rm redis", Some("`docker compose rm` is not supported: it would ask"))]
+    #[case("compose ps -q --filter status=running", None)]
+    #[case("compose rm -fv redis", None)]
+    #[case("ps -f name=redis", None)]
+    #[case("cp -q shop-redis-1:/data/dump.rdb .", None)]
     #[case("compose exec -T redis redis-cli SAVE", None)]
     #[case("exec shop-redis-1 tar -T list", None)]
     #[case("kill -s KILL shop-redis-1", None)]

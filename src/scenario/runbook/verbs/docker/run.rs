@@ -18,10 +18,11 @@ use crate::{
         assumption::{Assumption, Kind, Topic},
         products,
     },
-    manifest::{ImageRef, ManifestSet, Object, expand, pointer},
+    manifest::{ImageRef, ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer},
     targets::{ExecOutput, image::shell::is_shell},
 };
 use serde_json::{Value, json};
+use std::net::Ipv4Addr;
 
 /// The exit code of a shell that does not find a program.
 const NOT_FOUND: i32 = 127;
@@ -71,13 +72,29 @@ fn pod_of_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Value, Ha
     let networks = network_names(set);
     // Docker's default network has no names of services. No name server answers a pod with this policy.
     let dns_policy = match args.one("network") {
-        None | Some("bridge" | "none") => "Default",
+        None | Some("bridge" | "none") => {
+            refuse_addresses(args, &networks)?;
+            "Default"
+        }
         Some(network) if networks.iter().any(|name| name == network) => "ClusterFirst",
         Some(other) => return Err(Halt::refused(format!("run --network {other}"), format!("name one of these: {}", networks.join(", ")))),
     };
     Ok(
         json!({ "dnsPolicy": dns_policy, "enableServiceLinks": false, "volumes": [], "containers": [{ "image": image, "volumeMounts": [] }] }),
     )
+}
+
+/// Docker keeps a container outside the networks of the project from their addresses. A pod would reach them.
+fn refuse_addresses(args: &Args, networks: &[String]) -> Result<(), Halt> {
+    let words = args.words.iter().skip(1).map(String::as_str).chain(args.all("env"));
+    for part in words.flat_map(|word| word.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.')) {
+        let Ok(address) = part.parse::<Ipv4Addr>() else { continue };
+        if !address.is_loopback() && !address.is_unspecified() && address != HOST_GATEWAY {
+            let why = format!("outside the project's networks it cannot reach {address}; give `--network` one of: {}", networks.join(", "));
+            return Err(Halt::refused("run", why));
+        }
+    }
+    Ok(())
 }
 
 /// What Docker calls the networks of the project.
