@@ -71,6 +71,13 @@ fn commands_in_steps(system: &System) -> Vec<&str> {
     commands
 }
 
+/// Those, and the procedures that the features name.
+pub(super) fn scripts_in_steps(system: &System, root: &Root) -> Vec<String> {
+    let ids = ids_in_steps(system);
+    let named = procedures(system, root).into_iter().filter(|procedure| ids.contains(procedure.id.as_str()));
+    named.map(|procedure| procedure.script).chain(commands_in_steps(system).into_iter().map(str::to_owned)).collect()
+}
+
 /// The files of a repository that the shell steps of a system may use.
 #[derive(Default)]
 pub(super) struct ShellFiles {

@@ -1,6 +1,6 @@
 //! Names the edited files that define a Redis and that no deployment reads, such as those of Terraform. It never lets a change pass.
 
-use super::{diff::Diff, gaps::Gap, set::Set, side::Side, state::State, version::Version};
+use super::{diff::Diff, gaps::Gap, runbook, set::Set, side::Side, state::State, version::Version};
 use crate::{
     manifest::{
         Concern, Object, compose,
@@ -89,7 +89,10 @@ pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, chang
         let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
         // The sources of a Redis are compared by this annotation.
         let is_redis = service.json["metadata"]["annotations"][compose::BUILD].is_string();
-        if is_redis || Programs::is_configured(&sides[1].config.images, image) || !uses_applications(state) {
+        if is_redis || Programs::is_configured(&sides[1].config.images, image) {
+            continue;
+        }
+        if !uses_applications(state) && !is_named_by_script(service, state, version) {
             continue;
         }
 
@@ -127,6 +130,24 @@ fn edited_code_in(context: &Path, side: &Side<'_>, diff: &Diff) -> Option<PathBu
 fn uses_applications(state: &State) -> bool {
     let uses_one = |case: &Case| case.runs_applications() || case.scenario.steps.iter().any(needs_applications);
     state.rendered.subject.runs_applications() || state.cases().iter().any(uses_one)
+}
+
+/// Whether a shell step, or a script that it calls, names the service or its container, as `docker compose exec web` does.
+fn is_named_by_script(service: &Object, state: &State, version: &Version) -> bool {
+    if !state.has_guarantees {
+        return false;
+    }
+    let mut scripts = runbook::scripts_in_steps(&state.rendered.subject.system, version.root());
+    let called = state.required_files.iter().filter(|file| !is_manifest_name(file)).map(|file| version.top.join(file));
+    scripts.extend(called.filter(|file| version.trust.is_inside(file)).filter_map(|file| fs::read_to_string(file).ok()));
+
+    let container = service.container_name(1);
+    scripts.iter().any(|script| has_word(script, service.written_name()) || has_word(script, &container))
+}
+
+fn has_word(text: &str, word: &str) -> bool {
+    let mut around = text.match_indices(word).map(|(at, _)| (&text[..at], &text[at + word.len()..]));
+    around.any(|(before, after)| !before.ends_with(char::is_alphanumeric) && !after.starts_with(char::is_alphanumeric))
 }
 
 /// Manifests and our config file are none: the gate compares them itself.

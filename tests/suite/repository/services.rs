@@ -172,3 +172,36 @@ fn a_procedure_in_an_application_names_what_ran_for_its_image(#[case] service: &
     let output = answer.output.split_whitespace().collect::<Vec<_>>().join(" ");
     assert_eq!(output.contains("with a program in place of"), is_named, "{output}");
 }
+
+#[rstest]
+#[case::by_its_service("docker compose exec -T web ./export", 4)]
+#[case::in_a_script("sh \"$REPOSITORY_ROOT/export.sh\"", 4)]
+#[case::not_at_all("docker compose exec -T redis redis-cli GET webhook", 0)]
+fn gate_names_a_changed_dockerfile_if_a_procedure_enters_the_service(#[case] script: &str, #[case] code: i32) {
+    let steps = format!("When the document's commands are run\n\"\"\"\n{script}\n\"\"\"\nThen Redis is ready within 60 seconds");
+    let files = [("web/Dockerfile", "FROM scratch\n"), ("export.sh", "docker exec repository-web-1 ./export\n")];
+    let repository = compose_shop("  web: {build: web}\n", "", &steps, &files);
+    repository.commit();
+    repository.write(&[("web/Dockerfile", "FROM busybox\n")]);
+    repository.commit();
+
+    let answer = repository.run("gate --base HEAD~1 --format json");
+    answer.is(code, &[]);
+    assert_eq!(answer.output.contains("both versions of service web get the same image"), code == 4, "{}", answer.output);
+}
+
+#[rstest]
+#[case::about_the_application(r#"Then the log of the workload "web" contains "old" within 30 seconds"#, 4)]
+#[case::about_redis("Then Redis is ready within 60 seconds", 0)]
+fn an_edit_of_a_file_that_an_application_mounts_takes_its_verdicts_away(#[case] check: &str, #[case] code: i32) {
+    let web = "  web: {image: busybox, command: [sh, -c, 'cat /a.txt; sleep 99'], stop_grace_period: 1s, volumes: ['./a.txt:/a.txt']}\n";
+    let steps = format!("When the document's commands are run\n\"\"\"\necho new >\"$REPOSITORY_ROOT/a.txt\"\n\"\"\"\n{check}");
+    compose_shop(web, "", &steps, &[("a.txt", "old\n")]).run("verify shop --format json").is(code, &["does not read again"]);
+}
+
+#[test]
+fn a_stand_in_for_a_built_redis_gives_no_verdict() {
+    let compose = "services:\n  redis: {build: ., image: 'redis:7', command: redis-server --appendonly yes}\n";
+    let repository = Repository::of(&[("compose.yaml", compose), ("Dockerfile", "FROM redis:7\nENTRYPOINT [\"/empty-and-start\"]\n")]);
+    repository.run("verify . --event container-killed --format json").is(4, &["without the Dockerfile of redis"]);
+}

@@ -181,9 +181,9 @@ pub(super) async fn run_block(world: &mut World, what: &str, block: &Block, dire
     let running = watch::RedisPoller::of(world).during(Box::pin(running));
     let output = unless_known_fault_returns(world, block, Box::pin(running)).await?;
     slow_snapshots.end(world).await?;
-    if project_files(world) != project_before {
+    for file in project_before.iter().filter(|file| content_of(&file.path) != file.content) {
         let text = format!("{what} changed the files of the Compose project, which the run does not read again; apply a variant instead");
-        world.stage.assumed.add(Assumption::new(Kind::Ignored, Effect::Decides, "a change of the Compose file", text));
+        world.stage.assumed.add(Assumption::new(Kind::Ignored, Effect::Decides, "a change of the Compose file", text).about(file.topic));
     }
     world.stage.evidence().file(&format!("{}.txt", what.replace([' ', '\''], "-")), format!("{}\n{}", block.text, output.transcript()));
     let line =
@@ -258,25 +258,46 @@ fn enters_application(stage: &Stage, call: &KubectlCall) -> bool {
     !call.lifecycle.entered.iter().all(is_server)
 }
 
-/// The content of the Compose files, of their env files, and of the files that a Redis or Sentinel mounts.
-fn project_files(world: &World) -> Vec<Option<Vec<u8>>> {
+/// A file that the run has read once, as it is before a block.
+struct ProjectFile {
+    path: PathBuf,
+    content: Option<Vec<u8>>,
+    /// The verdicts that depend on it.
+    topic: Topic,
+}
+
+/// The Compose files, their env files, and the files that a service mounts.
+fn project_files(world: &World) -> Vec<ProjectFile> {
     let set = world.stage.scope_of_runbooks().set;
     let services: Vec<&Object> = set.objects.iter().filter(|object| object.is_of_compose()).collect();
     if services.is_empty() {
         return Vec::new();
     }
 
-    let mut files = BTreeSet::new();
+    let mut of_redis = BTreeSet::new();
     for service in &services {
-        files.extend([service.place.file.to_path_buf(), service.place.file.with_file_name(".env")]);
+        of_redis.extend([service.place.file.to_path_buf(), service.place.file.with_file_name(".env")]);
     }
     let of_servers = set.relevant(&Roles::of(&set)).set;
     for object in of_servers.objects.iter().chain(services) {
-        files.extend(object.places.values().map(|place| place.file.to_path_buf()));
+        of_redis.extend(object.places.values().map(|place| place.file.to_path_buf()));
     }
-    // A path of the project may be a device, or lie outside what the run may read.
-    files.retain(|file| world.stage.trust().admits_path(file) && file.under(world.stage.trust().root()).is_file());
-    files.iter().map(|file| std::fs::read(file.under(world.stage.trust().root())).ok()).collect()
+    let places = set.objects.iter().flat_map(|object| object.places.values());
+    let of_all: BTreeSet<PathBuf> = places.map(|place| place.file.to_path_buf()).collect();
+
+    let trust = world.stage.trust();
+    let mut files = Vec::new();
+    for file in of_all.union(&of_redis).filter(|file| trust.admits_path(file)) {
+        let path = file.under(trust.root());
+        let topic = if of_redis.contains(file) { Topic::Any } else { Topic::Applications };
+        files.push(ProjectFile { content: content_of(&path), path, topic });
+    }
+    files
+}
+
+/// `None` for anything but a regular file: a path of the project may be a device.
+fn content_of(path: &Path) -> Option<Vec<u8>> {
+    if path.is_file() { std::fs::read(path).ok() } else { None }
 }
 
 /// Whether Redis is stopped or scaled to zero. A procedure that ends this is a healing.

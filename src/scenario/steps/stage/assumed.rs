@@ -186,12 +186,15 @@ pub(crate) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -
 
 fn of_image(stage: &Stage, applied: &Applied, container: &Container<'_>) -> Option<Assumption> {
     let image = text(container.json, "/image");
+    let service = container.workload.object;
+    if is_stand_in(stage, applied, image) && service.is_built() {
+        return Some(without_dockerfile(stage, service, image));
+    }
     if is_stand_in(stage, applied, image) {
         return Some(Assumption::new(Kind::StandIn, Effect::None, image, format!("programs of this machine ran in place of {image}")));
     }
     let is_server = || stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.image == container.image()));
     if !applied.stand_ins.contains(image) {
-        let service = container.workload.object;
         let is_built = service.is_built() || BuiltImage::of(image).is_some();
         if !is_built || applied.without_program.iter().any(|without| without.owner == service.key()) {
             return None;
@@ -204,4 +207,15 @@ fn of_image(stage: &Stage, applied: &Applied, container: &Container<'_>) -> Opti
     let effect = if is_server() { Effect::None } else { Effect::Helps };
     let text = format!("a program of `images:` in the config file ran in place of {image}");
     Some(Assumption::new(Kind::OwnProgram, effect, image, text).about(Topic::Applications))
+}
+
+/// The record for a built Compose service whose `image` has the name of one with a stand-in.
+fn without_dockerfile(stage: &Stage, service: &Object, image: &str) -> Assumption {
+    let name = service.written_name();
+    let phrase = format!("without the Dockerfile of {name}");
+    let text = format!("a stand-in for {image} ran {phrase}; run `docker compose build {name}`, and let the run use Docker's images");
+    if stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.workload == service.key())) {
+        return Assumption::new(Kind::StandIn, Effect::Decides, image, text);
+    }
+    Assumption::new(Kind::Caveat, Effect::Helps, phrase, text).about(Topic::Applications)
 }
