@@ -133,8 +133,7 @@ pub(super) fn details(survival: &Survival) -> Vec<String> {
         }
     });
     let others = survival.pods.iter().filter(|(_, fate)| **fate != survival.fate);
-    let others =
-        others.map(|(pod, fate)| format!("{pod}: {}", fate.to_string().replace('-', " "))).reduce(|all, pod| format!("{all}, {pod}"));
+    let others = others.map(|(pod, fate)| format!("{pod} {}", of_one_pod(*fate))).reduce(|all, pod| format!("{all}, {pod}"));
     let stalled = survival.details.stalled.iter().map(|stall| format!("times are unreliable: {stall}"));
     let restarted =
         survival.details.restarted.iter().map(|workload| format!("the change does not restart {workload}; the test restarted it"));
@@ -160,6 +159,16 @@ pub(super) fn details(survival: &Survival) -> Vec<String> {
         .chain(workers)
         .chain(stalled)
         .collect()
+}
+
+fn of_one_pod(fate: Fate) -> &'static str {
+    match fate {
+        Fate::Keeps => "keeps its writes",
+        Fate::Waits => "waits, then keeps its writes",
+        Fate::NotTried => "was not tested",
+        Fate::Loses => "loses writes",
+        Fate::NeverStarts => "never starts",
+    }
 }
 
 fn failover(failover: &Failover, stays_down: bool) -> String {
@@ -320,6 +329,14 @@ mod tests {
         split.details.excerpts.insert("redis.yaml:23:9".into(), "        command: [démarrer]".into());
         let old = Survival::sample(Event::NodeLost, Fate::Loses, Some("/data is an emptyDir"));
         Run { verdict: Verdict::of_events([old, split, failover]), ..Run::sample() }
+    }
+
+    #[test]
+    fn a_pod_with_another_result_than_its_set_gets_a_sentence() {
+        let mut survival = Survival::sample(Event::PodDeleted, Fate::Loses, None);
+        survival.pods = [("redis-0".into(), Fate::Keeps), ("redis-1".into(), Fate::Loses)].into_iter().collect();
+
+        assert_eq!(details(&survival), ["redis-0 keeps its writes"]);
     }
 
     #[test]
