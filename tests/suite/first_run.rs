@@ -48,14 +48,15 @@ fn the_tour_shows_five_of_five_and_its_last_line_runs() {
     machine.run(tour.lines().last().unwrap(), 0);
 }
 
-#[test]
-fn a_demo_shows_the_tenants_before_and_after_and_fits_its_terminal() {
+#[rstest]
+fn a_demo_shows_the_tenants_before_and_after_and_fits_its_terminal(#[values(80, 100)] columns: usize) {
     let machine = Machine::new();
-    let text = machine.run(r#"COLUMNS=80 "$0" demo mcp --guarantee MCP-R4 --guarantee MCP-R5 --report html=page.html"#, 0);
+    let demo = format!(r#"COLUMNS={columns} "$0" demo mcp --guarantee MCP-R4 --guarantee MCP-R5 --report html=page.html"#);
+    let text = machine.run(&demo, 0);
     let page = fs::read_to_string(machine.folder.path().join("page.html")).unwrap();
 
     // A path cannot be broken.
-    let too_wide = text.lines().find(|line| line.chars().count() > 80 && line.trim().contains(' '));
+    let too_wide = text.lines().find(|line| line.chars().count() > columns && line.trim().contains(' '));
     assert_eq!(too_wide, None, "{text}");
     for words in ["1 tenant before and none after", "1 tenant before and 1 after", "imitation of Kubernetes", "the claim is named"] {
         assert!(text.contains(words) && page.contains(words), "{words}: {text}");
