@@ -75,6 +75,13 @@ impl ContainerStatus<'_> {
         }
     }
 
+    /// The obstacle of a container that must keep running, if it has exited and its restart policy leaves it stopped.
+    pub(crate) fn stays_stopped(&self) -> Option<Obstacle> {
+        let exit = self.exit().filter(|_| self.is_left_stopped())?;
+        let words = format!("container {} exited with code {} and is not restarted", self.name, exit.code);
+        Some(Obstacle { ending: Some(self.name.to_owned()), ..Obstacle::of(words) })
+    }
+
     /// The error of a container whose program cannot run.
     fn not_runnable(&self) -> Option<&str> {
         let exit = self.exit().into_iter().chain(self.last_exit).find(|exit| exit.reason == "StartError" && !self.is_running())?;

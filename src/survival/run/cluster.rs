@@ -138,7 +138,7 @@ impl Run {
                 if attempts.is_over && !has_had_its_chance {
                     too_early.push(setup);
                 }
-                // A Job may go on to create users or data. Anything else is restarted, and so never ends.
+                // A Job may go on to create users or data. Anything else may be restarted, and so never end.
                 let has_work = if has_slots(&nodes) {
                     !is_formed(&nodes) || setup.kind() == "Job"
                 } else {
@@ -155,7 +155,7 @@ impl Run {
         .await
     }
 
-    /// Applies a Job or a Pod again, as its owner does once the nodes are up.
+    /// Applies a set-up again, as its owner does once the nodes are up.
     async fn run_again(&self, setup: &Object) -> Result<EarlyStart> {
         let key = setup.key();
         let log = self.first_failure(&[setup]).await?.map(|failed| failed.log).unwrap_or_default();

@@ -123,6 +123,7 @@ impl Attempts {
             if exit.is_none() && !status.is_running() {
                 continue;
             }
+            attempts.is_over |= status.is_left_stopped();
             attempts.begun += status.restarts + 1;
             attempts.ended += status.restarts + u64::from(!status.is_running());
 

@@ -91,7 +91,7 @@ fn a_program_in_place_of_an_application_is_named() {
 
 #[rstest]
 #[case::its_command("entrypoint: [/app/serve, '600']", "in place of the command \"/app/serve\"")]
-#[case::a_field("command: '600', read_only: true", "ignoring `read_only` of shop")]
+#[case::a_field("command: '600', runtime: runsc", "ignoring `runtime` of shop")]
 fn a_change_of_an_application_is_named_only_where_a_step_uses_one(#[case] fields: &str, #[case] words: &str) {
     let manifests = format!("{}  shop: {{image: 'shop:1', stop_grace_period: 0s, {fields}}}\n", compose("redis:7.0", ""));
     let config = "images: {'shop:1': /bin/sleep}";

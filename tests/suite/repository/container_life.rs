@@ -145,6 +145,54 @@ fn a_sentinel_gets_a_copy_of_its_bound_file(#[case] volume: &str, #[case] scale:
     repository.run("verify own --guarantee OWN-1 --format json").is(exit, &[words]);
 }
 
+/// A Redis and the service `app`.
+fn with_application(fields: &str) -> String {
+    single("") + &format!("  app: {{image: 'redis:7.0', stop_grace_period: 0s, {fields}}}\n")
+}
+
+#[rstest]
+#[case::read_only("read_only: true, tmpfs: /tmp", "touch /tmp/a && ! touch /a")]
+#[case::cap_drop("cap_drop: [ALL]", "touch /tmp/a && ! chown 7 /tmp/a")]
+#[case::cap_add("cap_drop: [ALL], cap_add: [CHOWN]", "touch /tmp/a && chown 7 /tmp/a && ! chmod 600 /tmp/a")]
+#[case::group_add("group_add: ['77']", "id -G | grep -w 77")]
+fn an_application_has_its_restrictions(#[case] fields: &str, #[case] script: &str) {
+    let compose = with_application(&format!("entrypoint: [sleep, '600'], {fields}"));
+    let check = format!("When the command \"sh -c '({script}) >/dev/null 2>&1 && echo yes'\" is run in the workload \"app\"");
+    let answer = verify(&compose, &format!("Given Redis runs\n{check}\nThen the answer is \"yes\""));
+    answer.is(0, &[]);
+    assert!(!answer.output.contains("ignoring"), "{}", answer.output);
+}
+
+#[rstest]
+#[case::no_policy("", 1, "exited with code 0 and is not restarted")]
+#[case::on_failure("restart: on-failure", 1, "exited with code 0 and is not restarted")]
+#[case::always("restart: always", 0, "OWN-1")]
+fn an_application_that_ends_follows_its_policy(#[case] policy: &str, #[case] exit: i32, #[case] words: &str) {
+    let second_start = "entrypoint: [sh, -c, 'mkdir /tmp/a || { touch /tmp/b; exec sleep 600; }'], healthcheck: {test: 'test -f /tmp/b'}";
+    let compose = with_application(&format!("{second_start}, {policy}"));
+    verify(&compose, "Given Redis runs\nThen the workload \"app\" is ready").is(exit, &[words]);
+}
+
+#[rstest]
+#[case::a_file("./notes/a.txt:/notes/a.txt", "", true)]
+#[case::a_folder("./notes:/notes", "", true)]
+#[case::of_a_user("./notes:/notes", "user: '1000'", true)]
+#[case::read_only("./notes/a.txt:/notes/a.txt:ro", "", false)]
+fn a_write_to_a_bound_file_is_shared_and_outlives_down(#[case] volume: &str, #[case] user: &str, #[case] is_writable: bool) {
+    let compose = with_application(&format!("entrypoint: [sleep, '600'], volumes: ['{volume}'], {user}"))
+        .replace("'data:/data'", &format!("'data:/data', '{volume}'"));
+    let script = commands(&format!(
+        "docker compose exec -T app sh -c 'echo new >>/notes/a.txt' || true
+        docker compose down\ndocker compose up -d
+        test \"$(docker compose exec -T redis tail -n 1 /notes/a.txt)\" = {}
+        test \"$(cat \"$REPOSITORY_ROOT/notes/a.txt\")\" = old",
+        if is_writable { "new" } else { "old" }
+    ));
+    let repository = project(&compose, &format!("{WRITTEN}\nAnd the workload \"app\" is ready\n{script}\n{KEPT}"));
+    repository.write(&[("notes/a.txt", "old\n")]);
+    repository.run("verify own --guarantee OWN-1").is(0, &[]);
+}
+
 #[test]
 fn the_dry_run_names_what_docker_would_refuse() {
     let steps = format!("{WRITTEN}\n{}\n{KEPT}", commands("docker compose up -d\ndocker inspect till-redis-1"));

@@ -1,6 +1,12 @@
 //! The class of each field of a service: enforced, without effect on a verdict, or ignored with a record.
 
-use super::{Project, annotate, canonical::scalar, command::Command, network::network_keys, service::user_id};
+use super::{
+    Project, annotate,
+    canonical::scalar,
+    command::Command,
+    network::network_keys,
+    service::{CONTAINER, user_id},
+};
 use crate::{
     base::{
         assumption::{Assumption, Effect, Kind, Topic},
@@ -125,10 +131,8 @@ const RECORDED: &[Ignored] = &[
 /// These differ for a service that is no Redis or Sentinel.
 const RECORDED_IN_APPLICATION: &[Ignored] = &[
     always("cap_add", Effect::Hinders, Topic::Start),
-    always("cap_drop", Effect::Helps, Topic::Any),
     Ignored { matters: awaits_completion, ..always("depends_on", Effect::Helps, Topic::Start) },
-    always("group_add", Effect::Hinders, Topic::Start),
-    always("read_only", Effect::Helps, Topic::Any),
+    Ignored { matters: has_unknown_group, ..always("group_add", Effect::Hinders, Topic::Start) },
     Ignored { matters: is_unknown_user, ..always("user", Effect::Helps, Topic::Any) },
 ];
 
@@ -183,6 +187,10 @@ fn is_other_signal(signal: &Value) -> bool {
 
 fn is_unknown_user(user: &Value) -> bool {
     scalar(user).split(':').next().is_some_and(|name| !name.is_empty() && user_id(name).is_none())
+}
+
+fn has_unknown_group(groups: &Value) -> bool {
+    list(groups, "").iter().any(|group| user_id(&scalar(group)).is_none())
 }
 
 /// The words of `entrypoint` and `command`.
@@ -285,7 +293,10 @@ impl Project {
     pub(super) fn record_ignored_in_application(&self, object: &mut Object) {
         let name = object.service_name().to_owned();
         let service = &self.model["services"][&name];
-        for row in rows_of_application().filter(|row| row.value(service).is_some()) {
+        // A container gets the capabilities of `cap_add` only together with a `cap_drop`.
+        let has_capabilities = object.at(&format!("{CONTAINER}/securityContext/capabilities")).is_some();
+        let is_enforced = |row: &Ignored| row.key == "cap_add" && has_capabilities;
+        for row in rows_of_application().filter(|row| row.value(service).is_some() && !is_enforced(row)) {
             let place = self.place(&name, &field_of(row.key).replace('.', "/"), "");
             object.places.insert(format!("{IGNORED_IN_APPLICATION}{}", row.key), place);
         }

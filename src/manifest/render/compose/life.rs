@@ -28,7 +28,6 @@ pub(crate) const LIFE_ANNOTATION: &str = "redis-conformance.io/compose-life";
 /// How the container of a service starts, stops and is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Life {
-    /// Only a Redis or Sentinel has its own policy. Other services are always restarted.
     pub(crate) restart: Restart,
     /// By the name of the other service.
     pub(crate) depends_on: BTreeMap<String, Dependency>,
@@ -79,7 +78,7 @@ impl Project {
             let service = &self.model["services"][name];
             let server = roles.servers().find(|server| server.id.workload == object.key());
             let life = Life {
-                restart: server.map_or(Restart::Always, |server| self.restart_of_server(name, server)),
+                restart: self.restart_of(name, server),
                 depends_on: map(service, "/depends_on").iter().map(|(other, entry)| (other.clone(), Dependency::of(entry))).collect(),
                 tmpfs: storage::in_memory(&self.model, service),
                 root_folders: if server.is_some() { self.missing_folders(service) } else { Vec::new() },
@@ -91,10 +90,10 @@ impl Project {
         }
     }
 
-    fn restart_of_server(&self, name: &str, server: &Server) -> Restart {
+    fn restart_of(&self, name: &str, server: Option<&Server>) -> Restart {
         let service = &self.model["services"][name];
         // A server that daemonizes exits with 0 at its start. It is retried like any other that fails there.
-        if self.starts_after_reboot(name, service) || server.config.is_on("daemonize", false) {
+        if self.starts_after_reboot(name, service) || server.is_some_and(|server| server.config.is_on("daemonize", false)) {
             return Restart::Always;
         }
         Restart::of(service)

@@ -92,6 +92,8 @@ pub(crate) use words::in_compose_words;
 
 /// The label by which Docker Compose marks what belongs to a service; its value is the service's name.
 pub(crate) const SERVICE: &str = "com.docker.compose.service";
+/// The annotation of a ConfigMap that holds a bound file or folder, with its path in the project.
+pub(crate) const BOUND_PATH: &str = "redis-conformance.io/bound-path";
 
 /// The annotation of a service that cannot run here, with the reason. Its place is under the same key.
 const OBSTACLE: &str = "redis-conformance.io/obstacle";
@@ -318,6 +320,8 @@ impl Project {
         self.require_sentinels(&mut set, &roles);
         for object in set.objects.iter_mut().filter(|object| object.kind() == "Deployment") {
             if roles.servers().all(|server| server.id.workload.name != object.name()) {
+                let name = object.service_name().to_owned();
+                self.restrict(object, &name, None);
                 self.record_ignored_in_application(object);
             }
         }

@@ -1,4 +1,4 @@
-//! Gives a Redis or Sentinel the capabilities, groups and read-only root of its service.
+//! Gives a container the capabilities, groups and read-only root of its service.
 
 use super::{
     Project,
@@ -19,7 +19,7 @@ pub(super) fn is_read_only(service: &Value) -> bool {
 }
 
 impl Project {
-    /// `redis` is `None` for a Sentinel.
+    /// `redis` is `None` for any other service.
     pub(super) fn restrict(&self, object: &mut Object, name: &str, redis: Option<&Redis>) {
         let service = &self.model["services"][name];
         let dropped = capabilities(service, "cap_drop");

@@ -289,7 +289,8 @@ impl Pod<'_> {
                 Source::Path(path) => {
                     let path = self.project.path(&path);
                     // The name must be the same in every copy of the project.
-                    let name = format!("folder-{}", path.strip_prefix(&self.project.folder).unwrap_or(&path).display());
+                    let in_project = path.strip_prefix(&self.project.folder).unwrap_or(&path).display().to_string();
+                    let name = format!("folder-{in_project}");
                     if !self.project.trust.admits_path(&path) {
                         self.remarks.push((
                             place.clone(),
@@ -301,7 +302,11 @@ impl Pod<'_> {
                     {
                         self.claim(&name, &format!("folder {}", path.display()), &target, read_only, &place);
                     } else {
+                        let earlier = self.others.len();
                         self.files("ConfigMap", &path, &target, read_only, &place);
+                        if let Some(files) = self.others.get_mut(earlier) {
+                            super::annotate(files, super::BOUND_PATH, in_project);
+                        }
                     }
                 }
             }
@@ -383,7 +388,7 @@ impl Pod<'_> {
         match single {
             // It keeps what it learns in its configuration, and does not start where it cannot.
             Some(key) if !read_only && self.service["command"].to_string().contains("sentinel") => self.copy(volume, key, target, place),
-            Some(key) => put(&mut self.deployment, volume, json!({ "mountPath": target, "subPath": key }), place),
+            Some(key) => put(&mut self.deployment, volume, json!({ "mountPath": target, "subPath": key, "readOnly": read_only }), place),
             None => put(&mut self.deployment, volume, json!({ "mountPath": target, "readOnly": read_only }), place),
         }
     }

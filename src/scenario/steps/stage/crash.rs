@@ -33,13 +33,15 @@ const REPEATS: usize = 5;
 impl Stage {
     /// Waits for `wait`, but ends as soon as a container of these workloads cannot start.
     pub(crate) async fn while_these_start<T>(&mut self, workloads: &[ObjectKey], wait: impl Future<Output = Step<T>>) -> Step<T> {
-        let (target, set) = (self.target().await?, self.set()?);
+        let (target, set, roles) = (self.target().await?, self.set()?, self.roles()?);
         let missing_tool = self.missing_tool(workloads.iter().cloned().collect()).await?;
         let poll = || async {
             for workload in workloads.iter().filter_map(|key| set.get(key).and_then(Workload::of)) {
+                // A procedure may shut a server down and start it again.
+                let is_server = roles.servers().any(|server| server.id.workload == workload.object.key());
                 for pod in pods_of(target.as_ref(), &workload.object.key()).await?.iter().filter(|pod| !is_terminating(pod)) {
-                    if let Some(obstacle) = workload.containers().find_map(|container| permanent_obstacle(pod, container.name(), RESTARTS))
-                    {
+                    let crash = workload.containers().find_map(|container| permanent_obstacle(pod, container.name(), RESTARTS));
+                    if let Some(obstacle) = crash.or_else(|| ContainerStatus::only(pod).stays_stopped().filter(|_| !is_server)) {
                         return Ok(Look::Ready((workload.object, key_of(pod).name, obstacle)));
                     }
                 }

@@ -167,7 +167,7 @@ fn failed_container(pod: &Value) -> Option<ContainerStatus<'_>> {
 }
 
 impl Stage {
-    /// The Compose services that a step of the scenario runs as a job. Started with the others, they would run again at each exit.
+    /// The Compose services that a step of the scenario runs as a job. Started with the others, they would run before their step.
     pub(super) fn services_run_as_jobs(&self) -> Step<Vec<ObjectKey>> {
         let (set, roles) = (self.set()?, self.roles()?);
         let names = self.case.scenario.steps.arguments(Property::RunsJob);

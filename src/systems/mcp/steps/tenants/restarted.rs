@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     base::wait::Look,
-    manifest::words,
+    manifest::{Object, words},
     plan::spec::declare,
     scenario::steps::{
         Failure, Step, World, faults,
@@ -89,7 +89,11 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
     for server in server::running_servers(world, &server).await? {
         let container = world.stage.server_container(&server).await?;
         faults::a_fault_begins(world, &format!("{container} is restarted"));
-        crate::survival::fault::terminate_container(world.stage.target().await?.as_ref(), &container, world.stage.grace()?).await?;
+        let target = world.stage.target().await?;
+        if world.stage.set()?.get(&server.workload).is_some_and(Object::is_of_compose) {
+            fault::order_restart(target.as_ref(), &container).await?;
+        }
+        fault::terminate_container(target.as_ref(), &container, world.stage.grace()?).await?;
     }
     Ok(())
 }

@@ -24,6 +24,7 @@ use std::{
 /// The specification of a container; `pod` is as it is now, its address included. The error is the kubelet's `CreateContainerConfigError`.
 pub(super) fn specification(
     store: &Store,
+    cluster: &str,
     pod: &Value,
     container: &Value,
     image: &Image,
@@ -64,7 +65,9 @@ pub(super) fn specification(
     if command.is_empty() {
         return Err("no command specified".into());
     }
-    let mounts = volumes::mounts(container, volumes, &|name| given.get(name))?;
+    let mut mounts = volumes::mounts(container, volumes, &|name| given.get(name))?;
+    volumes::bound::mount_copies(store, cluster, pod, container, (user.0, user.1), &mut mounts)
+        .map_err(|error| format!("failed to copy a bound path: {error}"))?;
     volumes::nested::make_mount_points(pod, &mounts).map_err(|error| format!("failed to make a mount point in a volume: {error}"))?;
     let context = &container["securityContext"];
     let reference = ImageRef::parse(text(container, "/image"));

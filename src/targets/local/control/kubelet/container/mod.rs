@@ -250,7 +250,7 @@ impl Worker {
         loop {
             changes.mark_unchanged();
             let pod = self.live_pod()?;
-            match start::specification(&self.cluster.store, &pod, spec, image, volumes, log.clone()) {
+            match start::specification(&self.cluster.store, &self.cluster.options.name, &pod, spec, image, volumes, log.clone()) {
                 Ok(mut specification) => {
                     if let Err(error) = super::alpine::adapt(&mut specification, &self.cluster.store, &pod, spec) {
                         return Some(Err(std::io::Error::other(format!("copying BusyBox: {error}")).into()));

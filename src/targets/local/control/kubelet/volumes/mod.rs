@@ -1,5 +1,6 @@
 //! A pod's volumes as directories of this machine: made, filled, owned as the pod's security context asks.
 
+pub(super) mod bound;
 mod content;
 pub(super) mod nested;
 
