@@ -2,7 +2,10 @@
 
 use crate::{
     survival::observation::{Attempt, Reach},
-    verdicts::{finding::Basis, survival::Survivals},
+    verdicts::{
+        finding::{Basis, Severity},
+        survival::Survivals,
+    },
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +28,10 @@ fn causes_in_hints(redis: &Survivals<'_>) -> Vec<String> {
         let Some(hint) = worst.details.findings.iter().find(|finding| finding.is_hint && finding.basis == Basis::Observed) else {
             continue;
         };
-        causes.extend(worst.causes.iter().map(|cause| format!("Writes are lost because {cause}.")));
+        // The causes of an error, such as a crash, are in the same list.
+        let has_error = worst.details.findings.iter().any(|finding| finding.severity == Severity::Error);
+        let of_hint = worst.causes.iter().filter(|cause| !has_error || cause.place == hint.place);
+        causes.extend(of_hint.map(|cause| format!("Writes are lost because {cause}.")));
         advice.extend(hint.fix.as_ref().map(|fix| format!("Advice: {}", fix.text)));
     }
     causes.into_iter().chain(advice).collect()

@@ -42,6 +42,8 @@ wordings! {
     ModuleNotOpened: [" failed to load: "], ["missing-module"];
     // Only some builds lack it.
     NotInBuild: ["defragmentation cannot be enabled"], [];
+    // Redis 5 gives no reason. A missing file that is mounted alone becomes a directory.
+    MissingFile: ["No such file", "no such file", "can't open config file", "Is a directory"], [];
     ModuleAborts: ["Can't load module from"], ["missing-module"];
 
     Sigterm: ["Received SIGTERM"], ["shutdown"];

@@ -206,3 +206,20 @@ fn a_job_that_gave_up_before_the_nodes_were_up_runs_again() {
     repository.shell("(echo ---; cat c.yaml) >> a.yaml && rm c.yaml").passes();
     repository.run("verify . --event container-terminated").is(1, &["error[start-order]", "keeps all 900 writes"]);
 }
+
+#[rstest]
+#[case::of_the_node("hostPath: {path: /srv/watch}", 4, "/conf/sentinel.conf is missing on the volume conf (hostPath /srv/watch)")]
+#[case::of_a_share("nfs: {server: nas, path: /watch}", 4, "/conf/sentinel.conf is missing on the volume conf (nfs)")]
+#[case::of_the_pod("emptyDir: {}", 1, "error[container-does-not-start]")]
+#[ignore = "slow: waits for a Sentinel that crash-loops"]
+fn a_missing_file_is_a_fault_only_on_a_volume_that_the_manifests_fill(#[case] source: &str, #[case] exit: i32, #[case] words: &str) {
+    let yaml = "
+{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {containers: [{name: a, image: 'redis:7.0'}]}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: watch}, spec: {volumes: [{name: conf, SOURCE}], containers: [
+  {name: a, image: 'redis:7.0', command: [redis-sentinel, /conf/sentinel.conf], volumeMounts: [{name: conf, mountPath: /conf}]}]}}";
+    let answer = Repository::of(&[("redis.yaml", &yaml.replace("SOURCE", source))]).run("verify redis.yaml --event container-killed");
+    answer.is(exit, &[words]);
+    assert_eq!(answer.output.contains("error["), exit == 1, "{}", answer.output);
+    assert!(!answer.output.contains("Writes are lost because Sentinel"), "{}", answer.output);
+}

@@ -1,6 +1,6 @@
 //! Where Redis keeps its data: the effective directory, and the volume behind it.
 
-use crate::manifest::{Container, Index, ObjectKey, Place};
+use crate::manifest::{Container, Index, ObjectKey, Place, json};
 use serde_json::Value;
 
 /// What a directory of a container is kept on.
@@ -129,6 +129,42 @@ fn volume(set: &Index<'_>, container: &Container<'_>, name: &str) -> Volume {
     }
 }
 
+impl Container<'_> {
+    /// The volume behind a path, in words, if it may have files before the manifests are applied.
+    pub(crate) fn outside_volume(&self, set: &Index<'_>, path: &str) -> Option<String> {
+        let object = self.workload.object;
+        let data = behind(set, self, clean(path));
+        let source = match &data.volume {
+            Volume::HostPath { path } => format!("hostPath {path}"),
+            Volume::Other { kind } if data.volume.outlives_the_pod() => kind.clone(),
+            Volume::Claim { name, object: None } => format!("claim {name}, which is in no file"),
+            Volume::Claim { name, object: Some(key) } => prepared_volume(set, &set.get(key)?.json, name)?,
+            Volume::Template { name } => {
+                prepared_volume(set, self.workload.claim_template(name)?.1, &format!("{name}-{}-0", object.name()))?
+            }
+            _ => return None,
+        };
+        Some(format!("{} ({source})", object.str_at(&format!("{}/name", data.mount))?))
+    }
+}
+
+/// The existing volume that a claim of this name gets; `None` if a provisioner makes an empty one.
+fn prepared_volume(set: &Index<'_>, claim: &Value, name: &str) -> Option<String> {
+    let named = json::text(claim, "/spec/volumeName");
+    if !named.is_empty() {
+        return Some(format!("PersistentVolume {named}"));
+    }
+
+    let class = claim["spec"]["storageClassName"].as_str();
+    for volume in set.all.of_kind("PersistentVolume") {
+        let has_class = json::text(&volume.json, "/spec/storageClassName") == class.unwrap_or_default();
+        if volume.str_at("/spec/claimRef/name").map_or(has_class, |reserved| reserved == name) {
+            return Some(format!("PersistentVolume {}", volume.name()));
+        }
+    }
+    (class == Some("")).then(|| "a PersistentVolume that is in no file".to_owned())
+}
+
 /// Without a slash at the end, and without `.` and double slashes.
 pub(super) fn clean(path: &str) -> String {
     let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
@@ -142,7 +178,34 @@ fn is_within(inner: &str, outer: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::manifest::ManifestSet;
     use rstest::rstest;
+
+    #[rstest]
+    #[case("hostPath: {path: /srv}", "", Some("v (hostPath /srv)"))]
+    #[case("nfs: {server: nas, path: /srv}", "", Some("v (nfs)"))]
+    #[case("persistentVolumeClaim: {claimName: c}", "storageClassName: manual", Some("v (PersistentVolume disk)"))]
+    #[case("persistentVolumeClaim: {claimName: c}", "volumeName: old", Some("v (PersistentVolume old)"))]
+    #[case("persistentVolumeClaim: {claimName: c}", "storageClassName: ''", Some("v (a PersistentVolume that is in no file)"))]
+    #[case("persistentVolumeClaim: {claimName: other}", "", Some("v (claim other, which is in no file)"))]
+    #[case("persistentVolumeClaim: {claimName: c}", "storageClassName: gp3", None)]
+    #[case("persistentVolumeClaim: {claimName: c}", "", None)]
+    #[case("emptyDir: {}", "", None)]
+    #[case("configMap: {name: conf}", "", None)]
+    fn only_a_volume_that_exists_beforehand_may_have_files(#[case] source: &str, #[case] claim: &str, #[case] expected: Option<&str>) {
+        let yaml = "
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {storageClassName: manual, hostPath: {path: /srv}}}
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c}, spec: {CLAIM}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: p},
+ spec: {containers: [{name: a, volumeMounts: [{name: v, mountPath: /conf}]}], volumes: [{name: v, SOURCE}]}}";
+        let set = ManifestSet::parse(&yaml.replace("SOURCE", source).replace("CLAIM", claim), "a.yaml").expect("manifests");
+        let index = Index::of(&set);
+        let container = set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
+        assert_eq!(container.outside_volume(&index, "/conf/a.conf").as_deref(), expected);
+        assert_eq!(container.outside_volume(&index, "/etc/a.conf"), None);
+    }
 
     #[rstest]
     #[case("/data", "/data", true)]

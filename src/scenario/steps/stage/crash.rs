@@ -126,7 +126,9 @@ impl Stage {
             }
             Diagnosis::Exits { cause, place } => {
                 let log = if failed.log.is_empty() { "it says nothing".to_owned() } else { format!("its log: {}", failed.log.join(" / ")) };
-                let of_file = self.record_of_file(object, &container.container, &failed.log).await;
+                // The kubelet's error names a program that is missing.
+                let output: Vec<String> = failed.log.iter().chain([&obstacle.words]).cloned().collect();
+                let of_file = self.record_of_file(object, &container.container, &output).await;
                 let failure =
                     Failure::violated(format!("{}, at {place}; {log}", cause.text)).titled(&title).standing_at([place]).caused_by(cause);
                 self.record_of_crash(&object.key()).map_or_else(|broken| broken, |record| failure.held_against(record.or(of_file)))

@@ -6,10 +6,11 @@ use crate::{
         redact::names::{CREDENTIALS, mentions},
     },
     manifest::{
-        ManifestSet, Object, ObjectKey, Roles, Workload,
+        Index, ManifestSet, Object, ObjectKey, Roles, Workload,
         roles::{Server, Variable},
     },
     scenario::steps::{Failure, Step, stage::Stage},
+    survival::wordings::Logged,
 };
 
 /// Words in the names of variables whose stand-in is the address of Redis.
@@ -37,6 +38,26 @@ pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String
 
 fn invented(key: &ObjectKey) -> Assumption {
     Assumption::hindering(Kind::Invented, key.to_string(), supply(key))
+}
+
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    line.split(|letter: char| letter.is_whitespace() || "'\":,()".contains(letter))
+}
+
+/// The file that a container misses on a volume which its owner may have filled. A run has only an empty one.
+fn missing_on_volume(written: &ManifestSet, workload: &ObjectKey, container: &str, log: &[String]) -> Option<Assumption> {
+    let object = written.get(workload).filter(|object| !object.is_of_compose())?;
+    let container = Workload::of(object)?.containers().find(|other| other.name() == container)?;
+    let index = Index::of(written);
+
+    let lines = log.iter().filter(|line| Logged::MissingFile.is_in(line) && !Logged::NotPermitted.is_in(line));
+    let mut paths = lines.flat_map(|line| words(line)).filter(|word| word.starts_with('/'));
+    let (path, volume) = paths.find_map(|path| Some((path, container.outside_volume(&index, path)?)))?;
+    let text = format!(
+        "{path} is missing on the volume {volume}, whose content is not in the manifests: \
+         supply by --with FILE a copy of {workload} that gets the file from a ConfigMap"
+    );
+    Some(Assumption::hindering(Kind::Invented, path, text))
 }
 
 /// What a Compose service that crashes did not get.
@@ -112,10 +133,15 @@ impl Stage {
 
     /// The stand-in whose file the log of a container names. The program may need the real content.
     pub(super) async fn record_of_file(&self, workload: &Object, container: &str, log: &[String]) -> Option<Assumption> {
-        let (set, written) = (self.set.as_ref().filter(|_| self.is_complete)?, self.case.subject.manifests().await.ok()?);
+        let written = self.case.subject.manifests().await.ok()?;
+        if let Some(record) = missing_on_volume(&written, &workload.key(), container, log) {
+            return Some(record);
+        }
+
+        let set = self.set.as_ref().filter(|_| self.is_complete)?;
         let container = Workload::of(workload)?.containers().find(|other| other.name() == container)?;
-        let words = log.iter().flat_map(|line| line.split(|letter: char| letter.is_whitespace() || "'\":,()".contains(letter)));
-        let mut sources = words.filter_map(|word| container.source_of_file(word)).map(|(source, _)| source);
+        let mut sources =
+            log.iter().flat_map(|line| words(line)).filter_map(|word| container.source_of_file(word)).map(|(source, _)| source);
         sources.find(|source| set.get(source).is_some() && written.get(source).is_none()).as_ref().map(invented)
     }
 
