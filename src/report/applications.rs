@@ -37,12 +37,13 @@ fn causes_in_hints(redis: &Survivals<'_>) -> Vec<String> {
     causes.into_iter().chain(advice).collect()
 }
 
-/// Connections that fail have findings instead.
+/// Connections that fail have findings instead. A job that only forms the Cluster is no application.
 pub(super) fn lines(redis: &Survivals<'_>) -> Vec<String> {
     let details = || redis.results.values().map(|result| &result.details);
     let mut by_connection: BTreeMap<usize, Vec<&Attempt>> = BTreeMap::new();
     details()
         .flat_map(|details| &details.connections)
+        .filter(|attempt| !attempt.is_of_setup || attempt.result == Reach::External)
         .for_each(|attempt| by_connection.entry(attempt.connection).or_default().push(attempt));
     let line = |attempts: Vec<&Attempt>| {
         let attempt =

@@ -386,6 +386,9 @@ pub(crate) struct Attempt {
     /// `REDIS_URL`.
     pub(crate) setting: String,
     pub(crate) address: String,
+    /// Its clients only form the Cluster.
+    #[serde(skip)]
+    pub(crate) is_of_setup: bool,
     pub(crate) after_event: bool,
     pub(crate) result: Reach,
     /// The error, or what is unknown.

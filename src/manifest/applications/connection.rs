@@ -63,6 +63,8 @@ pub(crate) struct Connection {
     /// It may block the connection, and no run enforces it.
     pub(crate) plugin_policy: Option<PluginPolicy>,
     pub(crate) is_external: bool,
+    /// All its clients only form the Cluster, and use no data.
+    pub(crate) is_of_setup: bool,
     pub(super) bundled: Option<Bundled>,
     /// It has a fault, and only an env file that it shares with a client suggests that it uses Redis.
     pub(crate) is_assumed: bool,
@@ -130,6 +132,7 @@ impl Connection {
             unknown: None,
             plugin_policy: None,
             is_external: false,
+            is_of_setup: false,
             bundled: None,
             is_assumed: false,
             outdated: None,

@@ -22,7 +22,10 @@ use self::{
 };
 use super::{
     Container, Index, ManifestSet, Object, ObjectKey, Place, Roles, Source, Workload,
-    redis::{relevant::left_alone, roles::Redis},
+    redis::{
+        relevant::left_alone,
+        roles::{Command, Redis, Script},
+    },
     render::compose::{Development, Names},
 };
 use crate::{
@@ -227,6 +230,11 @@ impl Applications {
         {
             self.hints.entry(redis).or_default().push(vec![purpose]);
         }
+        if !connections.is_empty() && only_forms_cluster(network.set, container) {
+            for connection in &mut connections {
+                connection.is_of_setup = true;
+            }
+        }
         connections
     }
 
@@ -248,6 +256,7 @@ impl Applications {
         if let Some(equal) = self.connections.get_mut(index) {
             equal.clients.extend(connection.clients);
             equal.clients.dedup();
+            equal.is_of_setup &= connection.is_of_setup;
             equal.doubtful.extend(connection.doubtful);
             return;
         }
@@ -371,6 +380,21 @@ fn may_set_redis_up(set: &Index<'_>, container: &Container<'_>) -> bool {
         || products::mentions_redis_with(&text, "-cli")
         || ["kubectl", "operator"].iter().any(|word| text.contains(word))
         || container.ports().iter().any(|port| [6379, 26379].contains(port))
+}
+
+/// Whether a container of a Redis image creates a Cluster, and sends no command about data.
+fn only_forms_cluster(set: &Index<'_>, container: &Container<'_>) -> bool {
+    if container.image().family().is_none() {
+        return false;
+    }
+    let mut commands = Script::all_commands(set, container);
+    commands.retain(Command::is_redis_cli);
+    commands.iter().any(Command::creates_cluster) && commands.iter().all(leaves_data_alone)
+}
+
+fn leaves_data_alone(command: &Command) -> bool {
+    let has_any = |words: &[&str]| words.iter().any(|word| command.has_argument(word));
+    has_any(&["--cluster", "cluster", "ping"]) && !has_any(&["call", "import"])
 }
 
 /// The programs that get one setting from one bundle.

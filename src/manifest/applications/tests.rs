@@ -233,3 +233,14 @@ fn debug_output_has_no_password() {
     let usage = usage(&(redis("") + &application("web", "shop", "REDIS_URL=redis://:hunter2@redis CACHE_URL=redis://:hunter2/@redis")));
     assert!(usage.connections.len() == 2 && !format!("{usage:?}").contains("hunter2"), "{usage:?}");
 }
+
+#[rstest]
+#[case::forms("redis-cli -h redis ping; redis-cli --cluster create redis:6379 --cluster-yes", true)]
+#[case::also_writes("redis-cli --cluster create redis:6379 --cluster-yes; redis-cli -c -h redis SET a 1", false)]
+#[case::only_asks("redis-cli -h redis ping", false)]
+fn a_container_that_only_forms_the_cluster_is_no_application(#[case] script: &str, #[case] is_of_setup: bool) {
+    let container = format!("image: 'redis:7', env: [{{name: REDIS_HOST, value: redis}}], command: [sh, -c, '{script}']");
+    let yaml = [redis("--cluster-enabled, 'yes'"), workload("join", "shop", &container)].concat();
+    let connections = usage(&yaml).connections;
+    assert!(!connections.is_empty() && connections.iter().all(|connection| connection.is_of_setup == is_of_setup), "{connections:?}");
+}

@@ -91,9 +91,9 @@ impl Run {
                 Err(_) if connection.dial.is_none() && connection.fault.is_some() => (Reach::Faulty, None),
                 Err(reason) => (Reach::NotTried, Some(reason.clone()).filter(|reason| !reason.is_empty())),
             };
-            let Connection { clients, setting, address, unknown, .. } = (*connection).clone();
+            let Connection { clients, setting, address, unknown, is_of_setup, .. } = (*connection).clone();
             let (address, reason) = (self.plan.redactor.text(&address), error.or(unknown).map(|text| self.plan.redactor.text(&text)));
-            Result::Ok(Attempt { connection: *index, clients, setting, address, after_event, result, reason })
+            Result::Ok(Attempt { connection: *index, clients, setting, address, is_of_setup, after_event, result, reason })
         });
         let attempts: Vec<Attempt> = attempts.buffered(AT_ONCE).try_collect().await?;
         self.observation.borrow_mut().connections.extend(attempts);
