@@ -18,12 +18,66 @@ impl Server {
         if self.address.is_some_and(|address| address.to_string() == host) {
             return true;
         }
-        let first = host.split('.').next().unwrap_or(host);
+        let (first, domain) = host.split_once('.').unwrap_or((host, ""));
         let is_pod = first.rsplit_once('-').is_some_and(|(name, number)| name == self.id.workload.name && number.parse::<u32>().is_ok());
-        is_pod && self.id.workload.kind == "StatefulSet" || self.services.iter().any(|service| service.key.name == first)
+        let is_pod = is_pod && self.id.workload.kind == "StatefulSet";
+        (is_pod || self.has_service(first)) && self.may_be_in_domain(domain, is_pod)
+    }
+
+    fn has_service(&self, name: &str) -> bool {
+        self.services.iter().any(|service| service.key.name == name)
+    }
+
+    /// Whether what follows the first label of a host is meant for the cluster's DNS. `example.com` is not.
+    fn may_be_in_domain(&self, domain: &str, is_pod: bool) -> bool {
+        // One argument may hold the host and the port.
+        let domain = domain.split(' ').next().unwrap_or_default().trim_end_matches('.');
+        let labels: Vec<&str> = domain.split('.').collect();
+        // A wrong namespace or Service in such a name is a fault of these files, and other rules report it.
+        let is_of_cluster = labels.contains(&"svc") || domain.ends_with("cluster.local");
+        if domain.is_empty() || domain.contains('$') || is_of_cluster {
+            return true;
+        }
+
+        let is_own = |label: &str| label == self.id.workload.namespace || self.has_service(label);
+        match labels[..] {
+            [label] => is_pod || is_own(label),
+            [service, namespace] => self.has_service(service) || is_pod && is_own(namespace),
+            _ => false,
+        }
     }
 
     pub(crate) fn names_as_master(&self, other: &Self) -> bool {
         self.configured_masters().any(|host| other.is_behind(host))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::manifest::{ManifestSet, Roles};
+
+    const SET: &str = "
+{apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}, spec: {selector: {app: a}, ports: [{port: 6379}]}}
+---
+{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: redis, namespace: shop},
+ spec: {template: {metadata: {labels: {app: a}}, spec: {containers: [{name: a, image: 'redis:7'}]}}}}";
+
+    #[rstest::rstest]
+    #[case("redis", true)]
+    #[case("redis.shop", true)]
+    #[case("redis.shop.svc", true)]
+    #[case("redis.shop.svc.cluster.local.", true)]
+    #[case("redis.$NAMESPACE", true)]
+    #[case("redis-0.redis", true)]
+    #[case("redis-0.redis.shop", true)]
+    #[case("redis-0.redis.shop.svc.other.domain", true)]
+    #[case("redis.internal", false)]
+    #[case("redis.example.com", false)]
+    #[case("redis.shop.example.com", false)]
+    #[case("redis-0.example.com", false)]
+    #[case("redis-0.redis.example.com", false)]
+    fn an_outside_host_names_no_server_of_the_manifests(#[case] host: &str, #[case] is_behind: bool) {
+        let roles = Roles::of(&ManifestSet::parse(SET, "a.yaml").expect("manifests"));
+        assert_eq!(roles.redis[0].server.is_behind(host), is_behind);
     }
 }
