@@ -309,6 +309,11 @@ pub(crate) fn is_refused_update(finding: &Finding) -> bool {
     finding.id == causes::update_refused::RULE.id
 }
 
+/// Whether the finding says that the run formed the Cluster.
+pub(crate) fn is_unformed_cluster(finding: &Finding) -> bool {
+    finding.id == causes::CLUSTER_NOT_FORMED.id
+}
+
 /// The category of the rule with this id. An id without a rule, such as a guarantee's, is general.
 pub(crate) fn category(id: &str) -> Category {
     Rule::with_id(id).map_or(Category::General, |rule| rule.category)

@@ -122,6 +122,7 @@ pub(crate) use misspelt_setting::meant_setting;
 pub(super) use replica_cannot_connect::last_error;
 
 pub(super) const CONTAINER_DOES_NOT_START: Rule = container_does_not_start::RULE;
+pub(super) const CLUSTER_NOT_FORMED: Rule = cluster_not_formed::RULE;
 pub(super) const SETTING_WITHOUT_EFFECT: Rule = setting_without_effect::RULE;
 
 /// The ids of the causes that are wrong roles themselves, or their direct effect.

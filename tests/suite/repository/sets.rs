@@ -157,6 +157,7 @@ fn a_set_up_that_fails_is_the_finding(#[case] setup: Option<&str>, #[case] exit:
 #[case::by_the_files(Some(CREATE), 0, "OWN-1")]
 #[case::by_the_run(None, 4, "the run formed the Cluster")]
 #[case::after_a_failure(Some("redis-cli --cluster create a:6379 b:6379 --cluster-yes"), 1, "error[cluster-not-formed]")]
+#[case::after_a_failure_in_doubt(Some("redis-cli --cluster create a:6379 b:6379 127.0.0.1:6379"), 4, "warning[cluster-not-formed]")]
 #[ignore = "slow: runs a Redis Cluster"]
 fn a_rule_about_forming_holds_only_if_the_files_do_it(#[case] setup: Option<&str>, #[case] exit: i32, #[case] words: &str) {
     let repository = cluster(setup);

@@ -4,6 +4,7 @@ use crate::{
     base::assumption::{Assumption, Effect, Kind},
     manifest::roles::has_words,
     plan::spec::Property,
+    rules,
     scenario::{
         case::{Case, DEPLOYS},
         steps::{World, stage::assumed},
@@ -15,6 +16,7 @@ use crate::{
         result::{Symptom, SymptomKind},
         run::Run,
     },
+    verdicts::finding::Finding,
 };
 
 /// Requests and fields that show how a Cluster was formed.
@@ -44,10 +46,14 @@ pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Run) {
         return;
     }
     let mut symptoms = check(&observation).symptoms;
-    symptoms.retain(is_error_of_system);
+    let is_failed_setup = |symptom: &Symptom| symptom.kind == SymptomKind::ClusterNotFormed && observation.failed_job.is_some();
+    symptoms.retain(|symptom| is_error_of_system(symptom) || is_failed_setup(symptom));
     for finding in world.diagnose(&run.plan, &observation, &symptoms).await.findings {
         if finding.severity == Severity::Error {
             case.subject.starts.record_error(finding, None);
+        } else if rules::is_unformed_cluster(&finding) {
+            // The run may be why the set-up failed. Its records decide the verdicts, and this shows the log.
+            case.subject.starts.record_error(Finding { severity: Severity::Warning, ..finding }, None);
         }
     }
 }
