@@ -7,6 +7,8 @@ use std::fmt;
 
 /// The message of an exit after which the restart policy of a Compose service leaves the container stopped.
 pub(crate) const LEFT_STOPPED: &str = "its restart policy leaves it stopped";
+/// The message of a failure after which Docker would leave the container stopped, and the run starts it again.
+pub(crate) const RETRIED: &str = "it is retried against its restart policy";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -27,6 +29,9 @@ pub(crate) struct Exit<'p> {
     pub(crate) code: i32,
     pub(crate) message: &'p str,
     pub(crate) finished_at: &'p str,
+    /// Its status has the message [`RETRIED`], which `message` leaves out.
+    #[serde(skip)]
+    pub(crate) is_retried: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -149,7 +154,9 @@ impl<'p> Exit<'p> {
     fn read(state: &'p Value) -> Option<Self> {
         let end = state.get("terminated").filter(|end| end.is_object())?;
         let code = end["exitCode"].as_i64().and_then(|code| code.try_into().ok()).unwrap_or(0);
-        Some(Self { reason: text(end, "/reason"), code, message: text(end, "/message"), finished_at: text(end, "/finishedAt") })
+        let is_retried = end["message"] == RETRIED;
+        let message = if is_retried { "" } else { text(end, "/message") };
+        Some(Self { reason: text(end, "/reason"), code, message, finished_at: text(end, "/finishedAt"), is_retried })
     }
 }
 

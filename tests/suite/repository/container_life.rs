@@ -174,6 +174,37 @@ fn an_application_that_ends_follows_its_policy(#[case] policy: &str, #[case] exi
 }
 
 #[rstest]
+#[case::no_policy("", "When Redis is killed", 4)]
+#[case::on_failure("restart: on-failure", "When Redis is killed", 0)]
+#[case::killed_by_a_step("", "When the workload \"app\" is killed", 0)]
+fn an_application_that_crashes_after_a_fault_needs_a_policy(#[case] policy: &str, #[case] fault: &str, #[case] exit: i32) {
+    let script = "until redis-cli -h redis ping; do sleep 0.1; done; mkdir /tmp/a || echo again; redis-cli -h redis blpop jobs 0; exit 3";
+    let compose = with_application(&format!("entrypoint: [sh, -c, '{script}'], {policy}"));
+    let log = |word: &str| format!("the log of the workload \"app\" contains \"{word}\" within 60 seconds");
+    let answer = verify(&compose, &format!("Given Redis runs\nThen {}\n{fault}\nThen {}", log("PONG"), log("again")));
+    answer.is(exit, &[]);
+    assert_eq!(answer.output.contains("Docker would not"), exit == 4, "{}", answer.output);
+}
+
+#[test]
+fn an_application_that_needs_a_second_start_earns_no_plain_tick() {
+    let compose = with_application("entrypoint: [sh, -c, 'mkdir /tmp/a && exit 3; echo up; exec sleep 600']");
+    let steps = "Given Redis runs\nThen the log of the workload \"app\" contains \"up\" within 60 seconds";
+    verify(&compose, steps).is(0, &["with app restarted by the test"]);
+}
+
+#[rstest]
+#[case("migrated", 0)]
+#[case("rolled back", 1)]
+fn a_service_that_has_completed_has_a_log(#[case] words: &str, #[case] exit: i32) {
+    let compose = with_application("entrypoint: [echo, migrated]");
+    let log = format!("Then the log of the workload \"app\" contains \"{words}\" within 5 seconds");
+    let answer = verify(&compose, &format!("Given Redis runs\n{log}"));
+    answer.is(exit, &[]);
+    assert!(!answer.output.contains("does not start"), "{}", answer.output);
+}
+
+#[rstest]
 #[case::a_file("./notes/a.txt:/notes/a.txt", "", true)]
 #[case::a_folder("./notes:/notes", "", true)]
 #[case::of_a_user("./notes:/notes", "user: '1000'", true)]

@@ -11,5 +11,5 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub(super) struct Applications {
     /// Workloads that have been ready once.
-    started: BTreeSet<ObjectKey>,
+    pub(super) started: BTreeSet<ObjectKey>,
 }

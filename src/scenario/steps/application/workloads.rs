@@ -106,6 +106,20 @@ pub(in crate::scenario::steps) async fn running(world: &mut World, workload: &Wo
     if pods.is_empty() { world.stage.ready_pods(&key, |_| Ok(true)).await } else { Ok(pods) }
 }
 
+/// The same, or the pods of a one-shot Compose service that has completed. Such a service is never ready, but it has a log.
+pub(in crate::scenario::steps) async fn running_or_completed(world: &mut World, workload: &Workload<'_>) -> Step<Vec<Value>> {
+    let failure = match running(world, workload).await {
+        Ok(pods) => return Ok(pods),
+        Err(failure) => failure,
+    };
+    let pods = pods_of(world.stage.target().await?.as_ref(), &workload.object.key()).await?;
+    if pods.is_empty() || !pods.iter().all(|pod| ContainerStatus::only(pod).is_left_stopped()) {
+        return Err(failure);
+    }
+    Box::pin(earlier_logs::follow(world)).await?;
+    Ok(pods)
+}
+
 /// Waits until each pod is new or has restarted, and records the proof.
 async fn replaced(world: &mut World, workload: &Workload<'_>, old: &[Value], has_restarted: impl Fn(&Value, &Value) -> bool) -> Step {
     let is_new = |now: &Value| old.iter().all(|before| before["metadata"]["uid"] != now["metadata"]["uid"] || has_restarted(before, now));

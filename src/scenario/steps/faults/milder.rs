@@ -2,6 +2,7 @@
 
 use super::{
     record::{self, FaultRecord},
+    retried,
     watch::unfinished_rollout,
 };
 use crate::{
@@ -26,6 +27,7 @@ pub(in crate::scenario::steps) fn qualify(world: &mut World, phrase: &str, reaso
 
 /// For a scenario whose steps have passed.
 pub(crate) async fn qualify_pass(world: &mut World) -> Step {
+    Box::pin(retried::qualify_pass(world)).await?;
     if world.stage.case.tagged_event().is_some() {
         return Ok(());
     }

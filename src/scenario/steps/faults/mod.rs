@@ -12,6 +12,7 @@ mod pods;
 mod probes;
 mod record;
 mod recovery;
+mod retried;
 mod rollout;
 pub(super) mod watch;
 mod workload;

@@ -98,6 +98,8 @@ pub(crate) struct Timeline {
     pub(in crate::scenario::steps) has_read_stale_replica: bool,
     /// Why the rollout of the last operation does not finish.
     pub(super) stuck_rollout: Option<String>,
+    /// The restart counts of the Compose applications without a restart policy that ran before the first fault, by the uid of the pod.
+    pub(super) restarts_before: BTreeMap<String, u64>,
 }
 
 impl Timeline {

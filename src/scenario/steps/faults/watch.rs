@@ -46,6 +46,7 @@ pub(in crate::scenario::steps) async fn run_step(
         record::current(world).started = Some(Instant::now());
     }
 
+    Box::pin(super::retried::note_running(world)).await;
     let result = watch_step(world, step, call).await;
     if result.is_err() {
         world.fault.records.entry(index).or_default().has_failed = true;

@@ -180,7 +180,8 @@ async fn setting_or_written(world: &mut World, instance: &Instance, name: &str) 
 async fn log_of_workload(world: &mut World, name: &str, is_denial: bool) -> Step<Answer> {
     let set = world.stage.set()?;
     let (workload, container) = names::workload(&set, name)?;
-    let (pods, target, mut text) = (workloads::running(world, &workload).await?, world.stage.target().await?, String::new());
+    let pods = Box::pin(workloads::running_or_completed(world, &workload)).await?;
+    let (target, mut text) = (world.stage.target().await?, String::new());
     for pod in &pods {
         text += &log(target.as_ref(), &container_in(pod, container)).await?;
     }

@@ -29,7 +29,11 @@ impl Worker {
     ///
     /// A failure is retried under any policy. Only so can a run tell a crash loop from a race at the start, and read the data afterwards.
     pub(super) fn policy_leaves_stopped(&self, exit_code: i32) -> bool {
-        exit_code == 0 && self.life.as_ref().is_some_and(|life| !life.restart.follows(exit_code))
+        exit_code == 0 && self.docker_leaves_stopped(exit_code)
+    }
+
+    pub(super) fn docker_leaves_stopped(&self, exit_code: i32) -> bool {
+        self.life.as_ref().is_some_and(|life| !life.restart.follows(exit_code))
     }
 
     /// Waits until each service of `depends_on` that is deployed has started, or cannot.

@@ -18,7 +18,10 @@ use super::{
 };
 use crate::{
     base::wait::pause,
-    targets::{ContainerRef, Order, status::LEFT_STOPPED},
+    targets::{
+        ContainerRef, Order,
+        status::{LEFT_STOPPED, RETRIED},
+    },
 };
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -76,6 +79,8 @@ impl Worker {
             is_left_stopped = role == Role::Main && is_by_itself && self.policy_leaves_stopped(code);
             if is_left_stopped {
                 ended.message = LEFT_STOPPED.to_owned();
+            } else if role == Role::Main && is_by_itself && ended.message.is_empty() && self.docker_leaves_stopped(code) {
+                ended.message = RETRIED.to_owned();
             }
             self.change(name, |status| {
                 status.state = State::Terminated(ended);
