@@ -102,13 +102,17 @@ pub(in crate::manifest) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> 
 pub(crate) fn unknowable(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
     let with_obstacle = roles.servers().filter_map(|server| {
         let object = index.get(&server.id.workload)?;
+        if let Some(Unknown { why, place }) = server.config.outside.clone() {
+            return Some(Untested::of(object, place, why));
+        }
         object.obstacle().map(|(place, reason)| Untested::of(object, place, reason))
     });
-    let hidden = roles.redis.iter().filter(|redis| redis.is_wholly_unknown()).filter_map(|redis| {
-        let (_, Unknown { why, place }) = redis.unknown_settings().into_iter().next()?;
-        let reason = format!("its settings are unknown, because {why}; `verify` reads them from the running server");
-        Some(Untested::of(index.get(&redis.server.id.workload)?, place, reason))
-    });
+    let hidden =
+        roles.redis.iter().filter(|redis| redis.is_wholly_unknown() && redis.server.config.outside.is_none()).filter_map(|redis| {
+            let (_, Unknown { why, place }) = redis.unknown_settings().into_iter().next()?;
+            let reason = format!("its settings are unknown, because {why}; `verify` reads them from the running server");
+            Some(Untested::of(index.get(&redis.server.id.workload)?, place, reason))
+        });
     let mut all: Vec<Untested> = with_obstacle.chain(hidden).collect();
     all.sort_by(|one, other| one.subject.cmp(&other.subject));
     all.dedup_by(|later, earlier| later.subject == earlier.subject);

@@ -42,7 +42,7 @@ pub(crate) async fn obstacles(subject: &Subject, stand_ins: Option<&Programs>) -
     let mut lines: Vec<String> = untested.map(|untested| format!("{}: {}", untested.place, untested.reason)).collect();
 
     let roles = Roles::of(&set);
-    if roles.servers().any(|server| !server.config.missing.is_empty()) {
+    if roles.servers().any(|server| !server.config.missing.is_empty() || server.config.outside.is_some()) {
         let completed = complete(&set, &Surroundings { nodes: &[], classes: &[], has_disks: false });
         lines.extend(Roles::of(&completed.set).servers().filter_map(|server| invented_config(&roles, server)));
     }

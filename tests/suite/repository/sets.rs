@@ -209,8 +209,8 @@ fn a_job_that_gave_up_before_the_nodes_were_up_runs_again() {
 }
 
 #[rstest]
-#[case::of_the_node("hostPath: {path: /srv/watch}", 4, "/conf/sentinel.conf is missing on the volume conf (hostPath /srv/watch)")]
-#[case::of_a_share("nfs: {server: nas, path: /watch}", 4, "/conf/sentinel.conf is missing on the volume conf (nfs)")]
+#[case::of_the_node("hostPath: {path: /srv/watch}", 4, "/conf/sentinel.conf is expected on the volume conf (hostPath /srv/watch)")]
+#[case::of_a_share("nfs: {server: nas, path: /watch}", 4, "/conf/sentinel.conf is expected on the volume conf (nfs)")]
 #[case::of_the_pod("emptyDir: {}", 1, "error[container-does-not-start]")]
 #[ignore = "slow: waits for a Sentinel that crash-loops"]
 fn a_missing_file_is_a_fault_only_on_a_volume_that_the_manifests_fill(#[case] source: &str, #[case] exit: i32, #[case] words: &str) {
@@ -218,9 +218,25 @@ fn a_missing_file_is_a_fault_only_on_a_volume_that_the_manifests_fill(#[case] so
 {apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {containers: [{name: a, image: 'redis:7.0'}]}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: watch}, spec: {volumes: [{name: conf, SOURCE}], containers: [
-  {name: a, image: 'redis:7.0', command: [redis-sentinel, /conf/sentinel.conf], volumeMounts: [{name: conf, mountPath: /conf}]}]}}";
+  {name: a, image: 'redis:7.0', volumeMounts: [{name: conf, mountPath: /conf}],
+   command: [sh, -c, 'touch /tmp/started; exec redis-sentinel /conf/sentinel.conf']}]}}";
     let answer = Repository::of(&[("redis.yaml", &yaml.replace("SOURCE", source))]).run("verify redis.yaml --event container-killed");
     answer.is(exit, &[words]);
     assert_eq!(answer.output.contains("error["), exit == 1, "{}", answer.output);
     assert!(!answer.output.contains("Writes are lost because Sentinel"), "{}", answer.output);
+}
+
+#[rstest]
+#[case::verify("verify redis.yaml --event container-killed", Some(4))]
+#[case::check("check redis.yaml", Some(4))]
+#[case::dry_run("verify redis.yaml --dry-run", None)]
+fn a_redis_whose_config_file_is_on_the_node_is_not_tested(#[case] command: &str, #[case] exit: Option<i32>) {
+    let yaml = "
+{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {volumes: [{name: conf, hostPath: {path: /srv/redis.conf}}], containers: [
+  {name: a, image: 'redis:7.0', args: [/etc/redis.conf, --appendonly, 'no'], volumeMounts: [{name: conf, mountPath: /etc/redis.conf}]}]}}";
+    let answer = Repository::of(&[("redis.yaml", yaml)]).run(command);
+    assert!(answer.output.contains("/etc/redis.conf is expected on the volume conf (hostPath /srv/redis.conf)"), "{}", answer.output);
+    if let Some(exit) = exit {
+        answer.is(exit, &["--with FILE"]);
+    }
 }

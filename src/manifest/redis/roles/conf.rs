@@ -40,6 +40,8 @@ pub struct Config {
     pub files: Vec<String>,
     /// Files that Redis is asked to read and that nothing in the set holds.
     pub missing: Vec<(String, Place)>,
+    /// Why a run cannot have one of its files, which is on a volume from outside the manifests.
+    pub(crate) outside: Option<Unknown>,
     /// Lines that may be anything, each with how many came before it.
     anything: Vec<(usize, Unknown)>,
     lines: usize,

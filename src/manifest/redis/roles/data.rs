@@ -131,7 +131,7 @@ fn volume(set: &Index<'_>, container: &Container<'_>, name: &str) -> Volume {
 
 impl Container<'_> {
     /// The volume behind a path, in words, if it may have files before the manifests are applied.
-    pub(crate) fn outside_volume(&self, set: &Index<'_>, path: &str) -> Option<String> {
+    pub(super) fn outside_volume(&self, set: &Index<'_>, path: &str) -> Option<String> {
         let object = self.workload.object;
         let data = behind(set, self, clean(path));
         let source = match &data.volume {

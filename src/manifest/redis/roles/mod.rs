@@ -12,6 +12,7 @@ mod environment;
 mod masters;
 mod mounted;
 mod options;
+mod outside;
 mod program;
 mod proxy;
 mod redis;

@@ -3,7 +3,7 @@
 use super::{
     Config, ContainerId, Monitor, Password, Redis, Seen, Sentinel, Server, Tls, Unknown, around, conf, data,
     disk::Disk,
-    entrypoint, environment, mounted,
+    entrypoint, environment, mounted, outside,
     unresolved::{is_open, shown, unknown},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 use serde_json::Value;
 
 /// The configuration that the container's server would have.
-fn config(seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
+fn config(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
     let (mut config, guard) = (Config::default(), Guard::default());
     let open = |path: &str| disk.open(path);
     if seen.start.is_configured_by_image {
@@ -39,12 +39,13 @@ fn config(seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
         let place = config.setting(name).map(|setting| setting.place.clone());
         place.iter().for_each(|place| config.put(name, &unknown(variable), place));
     }
+    outside::note(set, &seen.container, &shown(&working(seen).0), &mut config);
     config
 }
 
 pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis {
     let (container, workload) = (&seen.container, &seen.container.workload);
-    let config = config(seen, disk);
+    let config = config(set, seen, disk);
     // A port that is not known is most likely the one that the container names; nobody believes it before it has answered.
     let guessed = config.unknown("port").and_then(|_| container.ports().into_iter().next());
     let port = guessed.or_else(|| config.value("port")?.parse().ok()).unwrap_or(6379);
@@ -183,7 +184,7 @@ impl Server {
 }
 
 pub(super) fn sentinel(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Sentinel {
-    let config = config(seen, disk);
+    let config = config(set, seen, disk);
     let port = config.value("port").and_then(|value| value.parse().ok()).unwrap_or(26379);
     Sentinel { monitors: monitors(&config), server: Server::of(set, seen, port, config) }
 }

@@ -29,10 +29,14 @@ pub(crate) fn supply(key: &ObjectKey) -> String {
     format!("{key} is in no file: supply it by --with FILE")
 }
 
-/// Why a server cannot be tested whose config file exists only in a stand-in. `written` are the roles without the stand-ins.
+/// Why a server cannot be tested whose config file is in no manifest. `written` are the roles without the stand-ins.
 pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String> {
-    let same = written.servers().filter(|known| (&known.id.workload, &known.id.name) == (&server.id.workload, &server.id.name));
-    let (file, place) = same.flat_map(|known| &known.config.missing).find(|file| !server.config.missing.contains(file))?;
+    let known = written.servers().find(|known| (&known.id.workload, &known.id.name) == (&server.id.workload, &server.id.name))?;
+    if let Some(outside) = &known.config.outside {
+        return Some(outside.why.clone());
+    }
+
+    let (file, place) = known.config.missing.iter().find(|file| !server.config.missing.contains(file))?;
     Some(format!("{file} ({place}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE"))
 }
 
@@ -46,17 +50,13 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
 
 /// The file that a container misses on a volume which its owner may have filled. A run has only an empty one.
 fn missing_on_volume(written: &ManifestSet, workload: &ObjectKey, container: &str, log: &[String]) -> Option<Assumption> {
-    let object = written.get(workload).filter(|object| !object.is_of_compose())?;
+    let object = written.get(workload)?;
     let container = Workload::of(object)?.containers().find(|other| other.name() == container)?;
     let index = Index::of(written);
 
     let lines = log.iter().filter(|line| Logged::MissingFile.is_in(line) && !Logged::NotPermitted.is_in(line));
     let mut paths = lines.flat_map(|line| words(line)).filter(|word| word.starts_with('/'));
-    let (path, volume) = paths.find_map(|path| Some((path, container.outside_volume(&index, path)?)))?;
-    let text = format!(
-        "{path} is missing on the volume {volume}, whose content is not in the manifests: \
-         supply by --with FILE a copy of {workload} that gets the file from a ConfigMap"
-    );
+    let (path, text) = paths.find_map(|path| Some((path, container.outside_file(&index, path)?)))?;
     Some(Assumption::hindering(Kind::Invented, path, text))
 }
 
@@ -94,14 +94,14 @@ impl Stage {
 
     /// Skips the scenario if the configuration of a Redis or a Sentinel is invented.
     pub(super) fn needs_real_configuration(&mut self) -> Step {
+        let written = Roles::of(self.written()?.as_ref());
         for server in self.roles()?.servers() {
+            if let Some(reason) = invented_config(&written, server) {
+                return Err(Failure::absent(reason));
+            }
             let id = &server.id;
             if self.stand_ins_of(&id.workload)?.is_empty() {
                 continue;
-            }
-            let written = Roles::of(self.written()?.as_ref());
-            if let Some(reason) = invented_config(&written, server) {
-                return Err(Failure::absent(reason));
             }
             self.needs_real_variables(&id.workload, |container, name| container == id.name && !is_of_login(name))?;
             self.record_settings_of(&id.workload)?;
