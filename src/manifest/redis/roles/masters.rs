@@ -28,14 +28,14 @@ impl Server {
         self.services.iter().any(|service| service.key.name == name)
     }
 
-    /// Whether what follows the first label of a host is meant for the cluster's DNS. `example.com` is not.
+    /// Whether what follows the first label of a host is meant for the DNS of the cluster or of Docker. `example.com` is not.
     fn may_be_in_domain(&self, domain: &str, is_pod: bool) -> bool {
         // One argument may hold the host and the port.
         let domain = domain.split(' ').next().unwrap_or_default().trim_end_matches('.');
         let labels: Vec<&str> = domain.split('.').collect();
         // A wrong namespace or Service in such a name is a fault of these files, and other rules report it.
         let is_of_cluster = labels.contains(&"svc") || domain.ends_with("cluster.local");
-        if domain.is_empty() || domain.contains('$') || is_of_cluster {
+        if domain.is_empty() || domain.contains('$') || is_of_cluster || self.is_on_network(domain) {
             return true;
         }
 
@@ -47,6 +47,14 @@ impl Server {
         }
     }
 
+    /// Docker also resolves `NAME.NETWORK`. A network without a name of its own is `PROJECT_KEY`, and the user may choose any project.
+    fn is_on_network(&self, network: &str) -> bool {
+        self.networks.iter().any(|(key, name)| match name {
+            Some(name) => name.eq_ignore_ascii_case(network),
+            None => network.ends_with(&format!("_{key}")),
+        })
+    }
+
     pub(crate) fn names_as_master(&self, other: &Self) -> bool {
         self.configured_masters().any(|host| other.is_behind(host))
     }
@@ -54,7 +62,10 @@ impl Server {
 
 #[cfg(test)]
 mod tests {
-    use crate::manifest::{ManifestSet, Roles};
+    use crate::manifest::{
+        ManifestSet, Roles,
+        render::compose::{LIFE_ANNOTATION, Life},
+    };
 
     const SET: &str = "
 {apiVersion: v1, kind: Service, metadata: {name: redis, namespace: shop}, spec: {selector: {app: a}, ports: [{port: 6379}]}}
@@ -79,5 +90,21 @@ mod tests {
     fn an_outside_host_names_no_server_of_the_manifests(#[case] host: &str, #[case] is_behind: bool) {
         let roles = Roles::of(&ManifestSet::parse(SET, "a.yaml").expect("manifests"));
         assert_eq!(roles.redis[0].server.is_behind(host), is_behind);
+    }
+
+    #[rstest::rstest]
+    #[case("redis.shop_default", true)]
+    #[case("redis.backend", true)]
+    #[case("redis.shop_back", false)]
+    #[case("other.backend", false)]
+    #[case("redis.example.com", false)]
+    fn a_compose_host_may_end_with_a_network_of_its_service(#[case] host: &str, #[case] is_behind: bool) {
+        let mut life = Life::default();
+        life.wiring.networks = [("default".to_owned(), None), ("back".to_owned(), Some("backend".to_owned()))].into();
+        let mut set = ManifestSet::parse(&SET.replace("StatefulSet", "Deployment"), "a.yaml").expect("manifests");
+        for object in &mut set.objects {
+            object.json["metadata"]["annotations"][LIFE_ANNOTATION] = serde_json::json!(life).to_string().into();
+        }
+        assert_eq!(Roles::of(&set).redis[0].server.is_behind(host), is_behind);
     }
 }

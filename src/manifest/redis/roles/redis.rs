@@ -171,8 +171,9 @@ impl Server {
         let (container, starts) = (&seen.container, seen.start.commands.clone());
         let tls = Tls::of(container, &config);
         let services = around::services_of_both(set, &container.workload, port, tls.as_ref());
-        let address = container.workload.object.life().and_then(|life| life.wiring.address);
-        Self { id: ContainerId::of(container), replicas: container.workload.replicas(), port, tls, services, config, starts, address }
+        let wiring = container.workload.object.life().unwrap_or_default().wiring;
+        let (id, replicas) = (ContainerId::of(container), container.workload.replicas());
+        Self { id, replicas, port, tls, services, config, starts, address: wiring.address, networks: wiring.networks }
     }
 
     /// It was found on this port, whatever its manifests seem to say.
