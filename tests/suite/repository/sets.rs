@@ -240,3 +240,14 @@ fn a_redis_whose_config_file_is_on_the_node_is_not_tested(#[case] command: &str,
         answer.is(exit, &["--with FILE"]);
     }
 }
+
+#[test]
+#[ignore = "slow: runs Redis"]
+fn a_pass_says_that_a_volume_of_the_node_started_empty() {
+    let yaml = "
+{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {volumes: [{name: conf, hostPath: {path: /srv/redis}}], containers: [
+  {name: a, image: 'redis:7.0', volumeMounts: [{name: conf, mountPath: /conf}],
+   command: [sh, -c, 'cp /conf/redis.conf /tmp/r.conf; echo port 6379 >> /tmp/r.conf; exec redis-server /tmp/r.conf']}]}}";
+    let answer = Repository::of(&[("redis.yaml", yaml)]).run("verify redis.yaml --event container-killed");
+    answer.is(0, &["assuming that the volume conf starts empty"]);
+}

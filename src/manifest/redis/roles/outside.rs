@@ -1,14 +1,17 @@
-//! Finds a config file on a volume whose content comes from outside the manifests. A run has only an empty volume.
+//! Finds what a server may read from a volume whose content comes from outside the manifests. A run has only an empty volume.
 
 use super::{
-    Command, Config, Script, Unknown, Volume,
+    Command, Config, Roles, Script, Server, Unknown, Volume,
     data::{self, clean},
     mounted,
     unresolved::shown,
 };
 use crate::{
-    base::products,
-    manifest::{Container, Index, json},
+    base::{
+        assumption::{Assumption, Effect, Kind},
+        products,
+    },
+    manifest::{Container, Index, Workload, json},
 };
 use serde_json::Value;
 use std::path::Path;
@@ -16,6 +19,57 @@ use std::path::Path;
 /// Programs that make no file, unless their output is redirected.
 const MAKE_NO_FILE: &[&str] =
     &["[", "[[", "cat", "cd", "chgrp", "chmod", "chown", "echo", "exit", "export", "fi", "ls", "mkdir", "set", "sleep", "sysctl", "test"];
+
+/// Paths of a node or a container that decide no setting of Redis.
+const SYSTEM_PATHS: &[&str] = &["/sys", "/proc", "/dev", "/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo", "/var/log"];
+
+impl Roles {
+    /// A record for each such volume of a server or an init container of its pod. It may hold settings in any form.
+    pub(crate) fn assumed_empty_volumes(&self, set: &Index<'_>, server: &Server) -> Vec<Assumption> {
+        let object = set.get(&server.id.workload).filter(|object| !object.is_of_compose());
+        let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
+
+        let mut records = Vec::new();
+        for container in workload.containers().filter(|container| container.init || container.name() == server.id.name) {
+            for (_, mount) in container.items("volumeMounts") {
+                let path = clean(json::text(mount, "/mountPath"));
+                let Some(volume) = container.outside_volume(set, &path) else { continue };
+                if self.holds_data(&workload, mount) || decides_nothing(set, &container, &path) {
+                    continue;
+                }
+
+                let subject = format!("that the volume {} starts empty", json::text(mount, "/name"));
+                let text = format!(
+                    "the volume {volume} of {} started empty, because its content is not in the manifests; \
+                     if it holds settings, supply by --with FILE a copy that gets them from a ConfigMap",
+                    server.id.workload
+                );
+                records.push(Assumption::new(Kind::Invented, Effect::Helps, subject, text));
+            }
+        }
+        records
+    }
+
+    /// Whether a mount of any container of the pod shows the data directory of one of its Redis.
+    fn holds_data(&self, workload: &Workload<'_>, mount: &Value) -> bool {
+        for redis in self.redis.iter().filter(|redis| redis.server.id.workload == workload.object.key()) {
+            let Some(container) = workload.containers().find(|container| container.name() == redis.server.id.name) else { continue };
+            let Some((volume, _, within)) = mounted::volume_of(&container, &redis.data.dir) else { continue };
+            if volume == json::text(mount, "/name") && Path::new(&within).starts_with(json::text(mount, "/subPath")) {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Whether the mount at this path is a log folder or a system path, in the container or on the node.
+fn decides_nothing(set: &Index<'_>, container: &Container<'_>, path: &str) -> bool {
+    let is_of_system = |path: &str| SYSTEM_PATHS.iter().any(|system| Path::new(path).starts_with(system));
+    let is_for_logs = path.split('/').any(|folder| matches!(folder.rsplit(['-', '_']).next(), Some("log" | "logs")));
+    let volume = data::behind(set, container, path.to_owned()).volume;
+    is_for_logs || is_of_system(path) || matches!(volume, Volume::HostPath { path: source } if is_of_system(&source))
+}
 
 impl Container<'_> {
     /// Why a run cannot have this file, and the remedy; `None` unless it is on a volume that its owner may have filled.
@@ -109,7 +163,10 @@ fn may_make_file(command: &Command) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::manifest::{ManifestSet, Roles};
+    use crate::{
+        base::assumption::{Claim, hold},
+        manifest::{Index, ManifestSet, Roles},
+    };
     use rstest::rstest;
 
     const HOST: &str = "hostPath: {path: /srv}";
@@ -152,5 +209,52 @@ mod tests {
         let config = &roles.servers().next().expect("a server").config;
         assert_eq!(config.outside.is_some(), is_outside, "{config:?}");
         assert!(!is_outside || config.unknown("save").is_some(), "{config:?}");
+    }
+
+    const COPIES: &str = "command: [sh, -c, 'cp /c/r.conf /tmp/r.conf; echo port 1 >> /tmp/r.conf; redis-server /tmp/r.conf']";
+    const APPENDS: &str = "command: [sh, -c, 'echo port 1 >> /c/r.conf; redis-server /c/r.conf']";
+    const PLAIN: &str = "args: [--appendonly, 'yes']";
+
+    #[rstest]
+    #[case::copied(HOST, "redis:7", COPIES, "{name: v, mountPath: /c}", "", true)]
+    #[case::appended("nfs: {server: nas, path: /srv}", "redis:7", APPENDS, "{name: v, mountPath: /c}", "", true)]
+    #[case::bitnami(HOST, "bitnami/redis:7.0", "env: []", "{name: v, mountPath: /opt/bitnami/redis/mounted-etc}", "", true)]
+    #[case::stack(HOST, "redis/redis-stack-server", "env: []", "{name: v, mountPath: /redis-stack.conf}", "", true)]
+    #[case::sentinel(HOST, "redis:7", "command: [redis-sentinel, /c/r.conf]", "{name: v, mountPath: /c}", "", true)]
+    #[case::of_an_init_container(HOST, "redis:7", PLAIN, "", "{name: v, mountPath: /v}", true)]
+    #[case::beside_the_data(
+        HOST,
+        "redis:7",
+        PLAIN,
+        "{name: v, mountPath: /data, subPath: a}",
+        "{name: v, mountPath: /v, subPath: b}",
+        true
+    )]
+    #[case::no_log_folder(HOST, "redis:7", PLAIN, "{name: v, mountPath: /catalog}", "", true)]
+    #[case::data(HOST, "redis:7", PLAIN, "{name: v, mountPath: /data, subPath: a}", "{name: v, mountPath: /v}", false)]
+    #[case::kernel("hostPath: {path: /sys}", "redis:7", PLAIN, "", "{name: v, mountPath: /host-sys}", false)]
+    #[case::time_zone(HOST, "redis:7", PLAIN, "{name: v, mountPath: /etc/localtime}", "", false)]
+    #[case::logs(HOST, "redis:7", PLAIN, "{name: v, mountPath: /redis-logs}", "", false)]
+    #[case::of_the_pod("emptyDir: {}", "redis:7", COPIES, "{name: v, mountPath: /c}", "", false)]
+    fn a_pass_names_an_outside_volume_that_may_hold_settings(
+        #[case] source: &str,
+        #[case] image: &str,
+        #[case] start: &str,
+        #[case] mounts: &str,
+        #[case] of_init: &str,
+        #[case] is_named: bool,
+    ) {
+        let yaml = "
+{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {volumes: [{name: v, SOURCE}],
+ initContainers: [{name: i, image: busybox, command: [ls], volumeMounts: [INIT]}],
+ containers: [{name: a, image: 'IMAGE', START, volumeMounts: [MOUNTS]}]}}";
+        let yaml = yaml.replace("SOURCE", source).replace("IMAGE", image).replace("START", start);
+        let set = ManifestSet::parse(&yaml.replace("MOUNTS", mounts).replace("INIT", of_init), "a.yaml").expect("manifests");
+        let roles = Roles::of(&set);
+        let records = roles.assumed_empty_volumes(&Index::of(&set), roles.servers().next().expect("a server"));
+
+        let named = hold(Claim::Pass, &[], &records).expect("the pass stays");
+        assert_eq!(named.len(), usize::from(is_named), "{records:?}");
+        assert_eq!(hold(Claim::Failure, &[], &records), Ok(Vec::new()));
     }
 }

@@ -3,7 +3,7 @@
 use crate::{
     base::assumption::{Assumption, Claim, Effect, Kind, Topic, hold},
     manifest::{
-        Container, Object, Workload,
+        Container, Index, Object, Workload,
         compose::BuiltImage,
         json::text,
         roles::{Server, Volume},
@@ -169,6 +169,10 @@ pub(crate) fn of_applied(stage: &Stage, applied: &Applied, objects: &[Object]) -
     }
     for object in objects.iter().filter(|object| servers.iter().any(|server| server.id.workload == object.key())) {
         records.extend(object.ignored_fields());
+    }
+    if let Ok(written) = stage.written() {
+        let index = Index::of(&written);
+        records.extend(servers.iter().flat_map(|server| roles.assumed_empty_volumes(&index, server)));
     }
     let id = &redis.role.server.id;
     let Some(container) = objects.iter().find(|object| object.key() == id.workload).and_then(|object| object.at(&id.pointer)) else {
