@@ -249,5 +249,5 @@ fn a_pass_says_that_a_volume_of_the_node_started_empty() {
   {name: a, image: 'redis:7.0', volumeMounts: [{name: conf, mountPath: /conf}],
    command: [sh, -c, 'cp /conf/redis.conf /tmp/r.conf; echo port 6379 >> /tmp/r.conf; exec redis-server /tmp/r.conf']}]}}";
     let answer = Repository::of(&[("redis.yaml", yaml)]).run("verify redis.yaml --event container-killed");
-    answer.is(0, &["assuming that the volume conf starts empty"]);
+    answer.is(0, &["Assumed", "the volume conf (hostPath /srv/redis) of Pod"]);
 }
