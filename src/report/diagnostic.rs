@@ -95,7 +95,7 @@ pub(super) fn body(fault: &Shared<'_>, names_system: bool, most_evidence: usize,
     let others = fault.other_locations();
     let also = others.join(if others.len() > MOST_LINES { ", " } else { "\n" });
     let width = style.width.unwrap_or(usize::MAX);
-    let mut lines = vec![format!("    {}", wrapped(&with_subject(reported, names_system), 4, width))];
+    let mut lines = vec![format!("    {}", wrapped(&reported.for_people(&with_subject(reported, names_system)), 4, width))];
     lines.extend(
         source(reported, style.width.map(|width| width.saturating_sub(4))).map(|text| format!("    {}", text.replace('\n', "\n    "))),
     );
@@ -104,7 +104,7 @@ pub(super) fn body(fault: &Shared<'_>, names_system: bool, most_evidence: usize,
     for (name, text) in (!also.is_empty()).then_some(("also", also.as_str())).into_iter().chain(notes) {
         // YAML must keep its lines.
         let width = if name == "values" { usize::MAX } else { width };
-        lines.push(format!("    {}  {}", style.paint(Paint::Quiet, format!("{name:8}")), wrapped(text, 14, width)));
+        lines.push(format!("    {}  {}", style.paint(Paint::Quiet, format!("{name:8}")), wrapped(&reported.for_people(text), 14, width)));
     }
     format!("{}\n", lines.join("\n"))
 }

@@ -32,7 +32,15 @@ pub(super) fn name(redis: &Survivals<'_>) -> String {
 
 fn in_its_words(redis: &Survivals<'_>, text: &str) -> String {
     let details = redis.results.values().map(|result| &result.details).find(|details| details.of_compose);
-    details.map_or_else(|| text.to_owned(), |details| in_compose_words(&details.compose_names.restore(text)))
+    let Some(details) = details else { return text.to_owned() };
+    let names = &details.compose_names;
+    names.without_pods(&in_compose_words(&names.restore(text)), &details.scaled_services)
+}
+
+/// Where a Redis is defined. Its deployment may be named after another file.
+fn origin(redis: &Survivals<'_>) -> String {
+    let file = redis.results.values().find_map(|result| result.details.defined_in.as_deref());
+    file.map_or_else(|| redis.system.to_owned(), |file| format!("{file}, deployed with {}", redis.system))
 }
 
 pub(super) fn worded(of_compose: bool, text: &str) -> String {
@@ -62,7 +70,7 @@ pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<Row> {
             event: result
                 .compose
                 .filter(|commands| *commands != name)
-                .map_or_else(|| name.clone(), |commands| format!("{commands} ({name})")),
+                .map_or_else(|| name.clone(), |commands| format!("{} ({name})", harmless(commands))),
             paint: paint(result.worst, result.standing),
             words: in_its_words(redis, &words(result.worst, result.standing)),
             down: result.down_ms.map(down),
@@ -261,7 +269,7 @@ pub(super) fn text(run: &Run, numbers: &Numbers, style: &Style, verbose: bool) -
         let _ = writeln!(out, "{}: {}", style.paint(Paint::Strong, harmless(system)), lines.join(" · "));
     }
     for redis in all.into_iter().filter(|_| !is_short) {
-        let _ = writeln!(out, "\n{} in {}", style.paint(Paint::Strong, harmless(&name(&redis))), harmless(redis.system));
+        let _ = writeln!(out, "\n{} in {}", style.paint(Paint::Strong, harmless(&name(&redis))), harmless(&origin(&redis)));
         let rows = rows(&redis, &findings);
         let width = rows.iter().map(|row| row.event.len()).filter(|width| *width <= EVENT).max().unwrap_or(EVENT);
         let next_line = format!("\n{:1$}", "", width + 4);
@@ -367,6 +375,21 @@ mod tests {
             assert!(["split-brain", "Two masters stay.", "is an emptyDir"].iter().all(|text| report.contains(text)), "{report}");
             assert!(report.contains("the disk stalled") || ["github", "gitlab", "sarif"].contains(&format.name), "{report}");
         }
+    }
+
+    #[test]
+    fn a_compose_report_names_services_and_its_json_pods() {
+        let mut survival = Survival::sample(Event::Failover, Fate::Keeps, None).with("split-brain", Severity::Error, "Two masters stay.");
+        let (old_master, new_master) = ("a-v5fpmg6fdf-4cq84".to_owned(), Some("b-rdh644dfdh-j6hw4".into()));
+        survival.details.of_compose = true;
+        survival.details.findings[0].evidence = vec![format!("{old_master} is master")];
+        survival.details.failovers =
+            vec![Failover { fault: format!("{old_master} crashes"), old_master, new_master, ..Failover::default() }];
+        let run = Run { verdict: Verdict::of_events([survival]), ..Run::sample() };
+
+        let text = (FORMATS[0].render)(&run, &Style::PLAIN);
+        assert!(text.contains("- a crashes: b took over") && text.contains("evidence  a is master"), "{text}");
+        assert!(serde_json::json!(run.verdict.survivals()).to_string().contains("a-v5fpmg6fdf-4cq84 crashes"));
     }
 
     #[test]

@@ -187,6 +187,9 @@ pub enum Order {
     Start,
     /// The same, without the files that it has written outside its volumes.
     Recreate,
+    /// Its pod is about to be deleted, as by `docker compose down`. The next pod of its service gets its address, and no service
+    /// starts until all such pods are gone.
+    Remove,
 }
 
 /// What a target that is its own kubelet may leave out.

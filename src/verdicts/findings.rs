@@ -33,6 +33,8 @@ pub struct Reported {
     pub(crate) of_compose: bool,
     #[serde(skip)]
     pub(crate) names: Names,
+    #[serde(skip)]
+    pub(crate) scaled_services: Vec<String>,
 }
 
 fn with_title<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<S::Ok, S::Error> {
@@ -41,12 +43,17 @@ fn with_title<S: serde::Serializer>(finding: &Finding, serializer: S) -> Result<
 
 impl Reported {
     pub(crate) fn new(finding: Finding, system: &str, excerpt: Option<String>) -> Self {
-        Self { finding, system: system.into(), excerpt, of_compose: false, names: Names::default() }
+        Self { finding, system: system.into(), excerpt, of_compose: false, names: Names::default(), scaled_services: Vec::new() }
     }
 
     /// Its subject in the words of its input.
     pub(crate) fn subject(&self) -> String {
         if self.of_compose { in_compose_words(&self.names.restore(&self.finding.subject)) } else { self.finding.subject.clone() }
+    }
+
+    /// One of its texts for people. For Compose it names services in place of pods.
+    pub(crate) fn for_people(&self, text: &str) -> String {
+        if self.of_compose { self.names.without_pods(text, &self.scaled_services) } else { text.to_owned() }
     }
 
     pub(super) fn is(&self, system: &str, other: &Finding) -> bool {
@@ -236,6 +243,7 @@ impl Verdict {
                     excerpt,
                     of_compose: survival.details.of_compose,
                     names: survival.details.compose_names.clone(),
+                    scaled_services: survival.details.scaled_services.clone(),
                 });
             }
         }

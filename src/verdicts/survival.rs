@@ -82,6 +82,12 @@ pub struct Details {
     pub(crate) of_compose: bool,
     #[serde(skip_serializing_if = "Names::is_empty")]
     pub(crate) compose_names: Names,
+    /// The Compose services with several containers, by their names in JSON.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) scaled_services: Vec<String>,
+    /// The file of the Redis, if its deployment is named after another of several paths.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) defined_in: Option<String>,
     /// An upgrade was not tried, because the old manifests do not run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) old_do_not_run: bool,

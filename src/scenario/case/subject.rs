@@ -80,6 +80,8 @@ pub(crate) struct Parts {
     pub(crate) variants: BTreeMap<String, Arc<Subject>>,
     /// It is such a variant.
     pub(crate) is_variant: bool,
+    /// Several paths form it, and it is named after one of them.
+    pub(crate) is_joined: bool,
 }
 
 /// A system whose manifests are rendered at most once.

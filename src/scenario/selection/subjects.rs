@@ -108,7 +108,8 @@ impl Selection {
         for Deployment { name, candidate, loaded, same, .. } in inventory.deployments {
             let documents = documents.to_vec();
             let system = System { tree: name.clone().into(), manifests: candidate.path().to_owned(), name: name.clone(), documents };
-            let subject = self.subject((system, Vec::new()), config);
+            let subject =
+                self.subject_with((system, Vec::new()), config, Parts { is_joined: candidate.paths.len() > 1, ..Parts::default() });
             if let Some(old) = &self.old
                 && let Ok(Inventory { deployments, .. }) = Inventory::of(std::slice::from_ref(&old.path), options).await
                 && let Ok([sole]) = <[Deployment; 1]>::try_from(deployments)
@@ -129,13 +130,17 @@ impl Selection {
         Ok(self.only(name).systems(config, spare)?.pop().map(|system| self.subject(system, config)))
     }
 
-    fn subject(&self, (system, remarks): Chosen, config: &Config) -> Arc<Subject> {
+    fn subject(&self, chosen: Chosen, config: &Config) -> Arc<Subject> {
+        self.subject_with(chosen, config, Parts::default())
+    }
+
+    fn subject_with(&self, (system, remarks): Chosen, config: &Config, parts: Parts) -> Arc<Subject> {
         let variants = self.variants(&system.name, config).map(|(name, variant)| {
             let manifests = variant.manifests_given().filter(|path| *path != system.tree).unwrap_or(&system.manifests).to_owned();
             let system = System { name: system.name.clone(), documents: Vec::new(), tree: manifests.clone(), manifests };
             (name.clone(), variant.configured(system, config, Parts { is_variant: true, ..Parts::default() }))
         });
-        let parts = Parts { variants: variants.collect(), ..Parts::default() };
+        let parts = Parts { variants: variants.collect(), ..parts };
         let subject = self.of_system(&system.name, config).configured(system, config, parts);
         remarks.into_iter().for_each(|remark| subject.remark(remark));
         subject

@@ -71,6 +71,8 @@ pub(crate) struct Traits {
     alias: Option<&'static str>,
     /// Its name in Docker Compose if the data lies in the container itself.
     pub(crate) compose_without_volume: Option<&'static str>,
+    /// It hits one service, while its Compose commands act on all unless they name one.
+    pub(crate) hits_one_service: bool,
     pub(crate) master: Option<Master>,
     pub(crate) replacement: Option<Replacement>,
     pub(crate) fills: Option<Fills>,
@@ -84,6 +86,7 @@ impl Traits {
     const NONE: Self = Self {
         alias: None,
         compose_without_volume: None,
+        hits_one_service: false,
         master: None,
         replacement: None,
         fills: None,

@@ -6,5 +6,7 @@ use crate::survival::{
 };
 
 pub(super) async fn inject(run: &Run) -> Result {
-    run.inject_fault(FaultKind::Delete, &run.view().members).await
+    let members = run.view().members;
+    run.order_removal(&members).await?;
+    run.inject_fault(FaultKind::Delete, &members).await
 }

@@ -3,6 +3,7 @@
 use super::{
     Run,
     inject::{Barrier, FaultKind, Lasting},
+    setup,
 };
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
@@ -127,21 +128,59 @@ impl Run {
         Some(Assumption::new(Kind::Interpreted, Effect::Helps, "that a failed DNS lookup is fast", text))
     }
 
+    /// Lets the deletion of these Compose containers act as `down` and `up`, if the target can. Does nothing for other pods.
+    pub(in crate::survival) async fn order_removal(&self, members: &[Member]) -> Result {
+        for member in members.iter().filter(|member| self.service_of(member).is_some()) {
+            let ordered = self.target().order(&self.deployment.container(member), Order::Remove).await;
+            self.tracker.borrow_mut().kept_addresses = Some(ordered.is_ok());
+            if !matches!(ordered, Err(TargetError::Unsupported(_))) {
+                ordered?;
+            }
+        }
+        Ok(())
+    }
+
     /// The record for Sentinels and Cluster nodes of a Compose project, which store addresses, once their host was stopped.
     pub(crate) fn addresses_after_reboot(&self) -> Option<Assumption> {
+        if self.tracker.borrow().on_stopped_nodes.is_empty() {
+            return None;
+        }
+        let text = self.risk_of_other_address("a reboot")?;
+        Some(Assumption::new(Kind::Interpreted, Effect::Helps, "the same addresses after a reboot", text))
+    }
+
+    /// The same after `down` and `up`. On a cluster all addresses change, which Docker need not do.
+    pub(crate) fn addresses_after_down(&self) -> Option<Assumption> {
+        let are_kept = self.tracker.borrow().kept_addresses?;
+        let text = self.risk_of_other_address("`down` and `up`")?;
+        let (effect, subject) = if are_kept { (Effect::Helps, "the same addresses") } else { (Effect::Hinders, "new addresses") };
+        Some(Assumption::new(Kind::Interpreted, effect, format!("{subject} after `down` and `up`"), text))
+    }
+
+    /// The record for a Cluster whose nodes forget each other at `down`. Only in Docker does `up` run its set-up again.
+    pub(crate) fn setup_after_down(&self) -> Option<Assumption> {
+        let redis = &self.plan.redis;
+        let forgets = redis.is_cluster() && !matches!(redis.data.volume, roles::Volume::Claim { .. });
+        if !forgets || self.tracker.borrow().kept_addresses.is_none() || setup::workloads(&self.plan.set, &self.plan.roles).is_empty() {
+            return None;
+        }
+        let text = "`down` removes the data of the Cluster, and only in Docker does `up` form it again; keep the data on named volumes";
+        Some(Assumption::hindering(Kind::Interpreted, "no second set-up", text))
+    }
+
+    /// `None` unless Sentinels or Cluster nodes have stored an address that Docker chose.
+    fn risk_of_other_address(&self, after: &str) -> Option<String> {
         let servers = &self.deployment.servers;
-        let stores_addresses = servers.iter().any(|server| server.is_sentinel || server.role.config.is_on("cluster-enabled", false));
-        if !stores_addresses || self.tracker.borrow().on_stopped_nodes.is_empty() {
+        if !servers.iter().any(|server| server.is_sentinel || server.role.config.is_on("cluster-enabled", false)) {
             return None;
         }
 
         let mut services = servers.iter().filter(|server| !server.is_sentinel).filter_map(|server| self.service_of_role(&server.role));
         let service = services.find(|service| service.life().is_some_and(|life| life.wiring.address.is_none()))?;
-        let text = format!(
-            "after a reboot Docker may give {} another address, while its peers have stored the old one; set its `ipv4_address`",
+        Some(format!(
+            "after {after} Docker may give {} another address, while its peers have stored the old one; set its `ipv4_address`",
             service.subject()
-        );
-        Some(Assumption::new(Kind::Interpreted, Effect::Helps, "the same addresses after a reboot", text))
+        ))
     }
 
     /// The name of a Redis that this Sentinel looks up again at each connection.

@@ -50,6 +50,8 @@ pub(crate) struct Tracker {
     pub(crate) on_stopped_nodes: Vec<String>,
     /// The container of a Redis in a Compose project was stopped, so that its name did not resolve.
     pub(super) has_stopped_a_redis: bool,
+    /// Whether the containers of a Compose project kept their addresses over `down` and `up`. `None` before that.
+    pub(super) kept_addresses: Option<bool>,
     action: Option<Action>,
 }
 

@@ -109,6 +109,53 @@ fn the_dry_run_names_an_option_that_the_image_of_a_sentinel_lacks(#[case] image:
     assert_eq!(answer.output.contains("too old for `resolve-hostnames`"), is_named, "{}", answer.output);
 }
 
+#[rstest]
+#[case::a_set("--replicaof a 6379", "7 scenarios")]
+#[case::single_servers("", "12 scenarios")]
+fn a_compose_set_is_taken_down_once_by_default(#[case] options: &str, #[case] count: &str) {
+    compose(["", options, options], "").run("verify . --dry-run").is(0, &[count]);
+}
+
+#[test]
+#[ignore = "slow: runs a replicated set"]
+fn only_the_line_for_the_whole_project_names_no_service() {
+    let project = "services:\n  a: {image: 'redis:7.0', command: --repl-diskless-sync-delay 0}\n  \
+        b: {image: 'redis:7.0', command: --repl-diskless-sync-delay 0 --replicaof a 6379}\n";
+    let repository = Repository::of(&[("compose.yaml", project)]);
+    let report = repository.run("verify . --event container-killed,container-terminated,pod-deleted,all-pods-deleted --format json").json();
+    let results = &report["survival"][0]["results"];
+    assert_eq!(results["container-killed"]["compose"], "kill a, up");
+    assert_eq!(results["container-terminated"]["compose"], "restart a, up --force-recreate a");
+    assert_eq!(results["pod-deleted"]["compose"], "down a, up");
+    assert_eq!(results["all-pods-deleted"]["compose"], "down, up");
+    assert_eq!(results["all-pods-deleted"]["fate"], "loses");
+}
+
+#[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
+    cluster(Some(CREATE)).run("verify . --event all-pods-deleted --format json").is(0, &["after `down` and `up` Docker may give"]);
+}
+
+#[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_cluster_that_up_would_form_again_gets_no_error() {
+    let repository = cluster(Some(CREATE));
+    repository.shell("sed -i 's/volumes: .[^ ]*data.., //' compose.yaml").passes();
+    repository.run("verify . --event all-pods-deleted --format json").is(4, &["only in Docker does `up` form it again"]);
+}
+
+#[test]
+fn the_heading_names_the_file_of_its_redis() {
+    let pod = "{apiVersion: v1, kind: Pod, metadata: {name: redis}, spec: {volumes: [{name: conf, configMap: {name: conf}}], containers: [\
+        {name: a, image: 'redis:7.0', args: [/conf/redis.conf], volumeMounts: [{name: conf, mountPath: /conf}]}]}}";
+    let conf =
+        |value: &str| format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: conf}}, data: {{redis.conf: appendonly {value}}}}}");
+    let repository = Repository::of(&[("redis.yaml", pod), ("on.yaml", &conf("yes")), ("off.yaml", &conf("no"))]);
+    let answer = repository.run("verify redis.yaml on.yaml off.yaml --event container-terminated -v");
+    assert!(answer.output.contains("Pod default/redis in redis.yaml, deployed with on.yaml\n"), "{}", answer.output);
+}
+
 #[test]
 fn a_set_up_that_names_each_node_adds_no_run() {
     cluster(Some(CREATE)).run("verify . --event container-killed --dry-run").is(0, &["1 scenario;"]);

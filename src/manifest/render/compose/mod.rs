@@ -72,7 +72,7 @@ pub(in crate::manifest) use dns::{Dns, Lookup};
 pub(crate) use fields::is_field as is_service_field;
 pub(crate) use life::{Condition, LIFE_ANNOTATION, Life};
 pub(crate) use misplaced::MISPLACED_VOLUME;
-pub(crate) use names::Names;
+pub(crate) use names::{Names, scaled_services};
 pub(in crate::manifest) use paths::{
     ServiceNames, chosen_by_env, has_redis_image, is_named_for_compose, mounted_folders, only_changes, sources,
 };

@@ -19,6 +19,8 @@ const TEXTS: [&str; 5] = [
 /// What precedes the name of an object in a report.
 const BEFORE_NAMES: [&str; 5] = ["default/", "claim ", "Service ", "container ", "uses: {"];
 const LONGEST_LABEL: usize = 63;
+/// The letters of the parts that Kubernetes adds to the name of a Deployment for its pods.
+const GENERATED: &str = "bcdfghjklmnpqrstvwxz2456789";
 
 /// A name as Kubernetes allows it.
 pub(super) fn allowed(name: &str) -> String {
@@ -52,11 +54,11 @@ fn is_of_name(letter: char) -> bool {
 }
 
 /// Replaces each word for which `new`, given the text before it, has another.
-fn replace_words<'n>(text: &str, new: impl Fn(&str, &str) -> Option<&'n String>) -> String {
+fn replace_words<'t>(text: &'t str, new: impl Fn(&str, &'t str) -> Option<&'t str>) -> String {
     let mut result = String::with_capacity(text.len());
     for part in text.split_inclusive(|letter| !is_of_name(letter)) {
         let word = part.trim_end_matches(|letter| !is_of_name(letter) || letter == '.');
-        let replaced = new(&result, word).map_or(word, String::as_str);
+        let replaced = new(&result, word).unwrap_or(word);
         result.extend([replaced, &part[word.len()..]]);
     }
     result
@@ -81,7 +83,9 @@ pub(super) fn rename_hosts(objects: &mut [Object], substitutes: &HashMap<String,
 
 fn rename_in(value: &mut Value, substitutes: &HashMap<String, String>) {
     strings_mut(value, &mut |text| {
-        *text = replace_words(text, |before, word| substitutes.get(word).filter(|_| !before.ends_with('/') || before.ends_with("://")));
+        *text = replace_words(text, |before, word| {
+            substitutes.get(word).map(String::as_str).filter(|_| !before.ends_with('/') || before.ends_with("://"))
+        });
     });
 }
 
@@ -101,8 +105,32 @@ impl Names {
 
     /// Puts them back into a text that is still in the words of Kubernetes.
     pub(crate) fn restore(&self, text: &str) -> String {
-        replace_words(text, |before, word| self.0.get(word).filter(|_| BEFORE_NAMES.iter().any(|end| before.ends_with(end))))
+        replace_words(text, |before, word| {
+            self.0.get(word).map(String::as_str).filter(|_| BEFORE_NAMES.iter().any(|end| before.ends_with(end)))
+        })
     }
+
+    /// Replaces the name of each pod by that of its service, unless that is one of the `scaled` ones.
+    pub(crate) fn without_pods(&self, text: &str, scaled: &[String]) -> String {
+        replace_words(text, |_, word| {
+            let service = deployment_of(word).filter(|service| scaled.iter().all(|other| other != service))?;
+            Some(self.0.get(service).map_or(service, String::as_str))
+        })
+    }
+}
+
+/// `redis` for the pod `redis-v5fpmg6fdf-4cq84`.
+fn deployment_of(pod: &str) -> Option<&str> {
+    let (replica_set, suffix) = pod.rsplit_once('-')?;
+    let (deployment, hash) = replica_set.rsplit_once('-')?;
+    let is_generated = suffix.chars().chain(hash.chars()).all(|letter| GENERATED.contains(letter));
+    (is_generated && suffix.len() == 5 && (6..=10).contains(&hash.len())).then_some(deployment)
+}
+
+/// The names of the Deployments that stand for services with several containers.
+pub(crate) fn scaled_services(set: &ManifestSet) -> Vec<String> {
+    let scaled = set.objects.iter().filter(|object| object.is_of_compose() && object.json["spec"]["replicas"].as_u64() > Some(1));
+    scaled.map(|object| object.name().to_owned()).collect()
 }
 
 impl Object {
@@ -136,6 +164,16 @@ mod tests {
         assert_eq!(
             names.restore("Run redis-server in Deployment default/redis-server."),
             "Run redis-server in Deployment default/redis_server."
+        );
+    }
+
+    #[test]
+    fn a_pod_is_called_by_its_service_unless_that_has_several() {
+        let names = Names([("redis-1".into(), "redis_1".into())].into());
+        let text = "redis-1-v5fpmg6fdf-4cq84 crashes: copy-rdh644dfdh-j6hw4 took over, says watch-j4bvxkpjvd-ldgbc. See my-second-redis.";
+        assert_eq!(
+            names.without_pods(text, &["copy".into()]),
+            "redis_1 crashes: copy-rdh644dfdh-j6hw4 took over, says watch. See my-second-redis."
         );
     }
 

@@ -2,11 +2,12 @@
 
 use crate::{
     base::open_files,
-    manifest::{Index, Workload},
+    manifest::{Index, Workload, compose::scaled_services},
     rules,
     rules::{Facts, StandIn},
     scenario::steps::{
         Circumstance, Failure, Step, World,
+        stage::workload::Redis,
         survival::{deploy, workers},
     },
     survival::{
@@ -15,7 +16,7 @@ use crate::{
         deployment::obstacle,
         observation::{Crash, Observation},
         result::Checked,
-        run::{Plan, Run},
+        run::{Plan, Run, unmet_need},
     },
     targets::Refusal,
     verdicts::{
@@ -46,10 +47,9 @@ impl World {
     pub(super) fn empty_result(&self, event: Event, fate: Fate) -> Survival {
         // Without a Redis, the reason says what the manifests hold instead.
         let redis = self.stage.redis().ok();
-        let compose = redis
-            .as_ref()
-            .filter(|redis| redis.of_compose)
-            .and_then(|redis| event.traits().compose_without_volume.filter(|_| redis.data_in_container).or(event.in_compose()));
+        let compose = redis.as_ref().filter(|redis| redis.of_compose).and_then(|redis| self.compose_commands(event, redis));
+        let defined_in = redis.as_ref().and_then(|redis| self.other_file_of(redis));
+        let scaled_services = self.stage.set().map(|set| scaled_services(&set)).unwrap_or_default();
         let of_compose = redis.as_ref().is_some_and(|redis| redis.of_compose);
         let compose_names = self.stage.applications().map(|applications| applications.names.clone()).unwrap_or_default();
         let (redis, container) = redis.map(|redis| (redis.workload.to_string(), redis.container)).unwrap_or_default();
@@ -59,7 +59,7 @@ impl World {
             redis,
             container,
             event,
-            compose: compose.map(Into::into),
+            compose,
             fate,
             reason: None,
             acknowledged: 0,
@@ -67,8 +67,33 @@ impl World {
             down_ms: None,
             causes: Vec::new(),
             pods: BTreeMap::new(),
-            details: Details { of_compose, compose_names, failover_under, ..Details::default() },
+            details: Details { of_compose, compose_names, scaled_services, defined_in, failover_under, ..Details::default() },
         }
+    }
+
+    /// The commands of Docker Compose that do what the event does. In a set they name the service, or they would hit all of it.
+    fn compose_commands(&self, event: Event, redis: &Redis) -> Option<String> {
+        let commands = event.traits().compose_without_volume.filter(|_| redis.data_in_container).or(event.in_compose())?;
+        let is_in_set = || self.stage.roles().is_ok_and(|roles| unmet_need(&roles, &redis.role, Event::AllPodsDeleted).is_none());
+        if !event.traits().hits_one_service || !is_in_set() {
+            return Some(commands.to_owned());
+        }
+        // No command of Compose hits only one of a service's containers.
+        if redis.role.server.replicas > Some(1) {
+            return None;
+        }
+
+        let set = self.stage.set().ok()?;
+        let service = set.get(&redis.workload)?.written_name();
+        let of_service = |command: &str| if command == "up" { command.to_owned() } else { format!("{command} {service}") };
+        Some(commands.split(", ").map(of_service).collect::<Vec<_>>().join(", "))
+    }
+
+    /// The file of this Redis, if its deployment is named after another of several paths.
+    fn other_file_of(&self, redis: &Redis) -> Option<String> {
+        let (subject, file) = (&self.stage.case.subject, &redis.role.server.id.place.file);
+        let is_other = subject.parts.is_joined && !redis.of_compose && !file.starts_with(&subject.system.manifests);
+        is_other.then(|| file.display().to_string())
     }
 }
 

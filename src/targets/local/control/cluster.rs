@@ -3,6 +3,7 @@
 use super::{
     addresses, api, json,
     json::text,
+    life::Removals,
     machine,
     node::{Nodes, OBSERVER},
     options::LocalOptions,
@@ -45,6 +46,7 @@ pub(super) struct Cluster {
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
     /// The orders that no kubelet has carried out to their end.
     pub(super) orders: sync::watch::Sender<BTreeMap<ContainerRef, Order>>,
+    pub(super) removals: Removals,
     /// The first failure of a kubelet to carry out an order. The scenario then proves nothing.
     pub(super) failed_order: OnceLock<String>,
     /// What the network drops by policies; held while it learns of a change.
@@ -83,6 +85,7 @@ impl Cluster {
             skip: Mutex::default(),
             skipped_until: Mutex::default(),
             orders: sync::watch::Sender::default(),
+            removals: Removals::default(),
             failed_order: OnceLock::new(),
             programs: Mutex::new(options.programs.clone()),
             options,

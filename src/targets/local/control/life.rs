@@ -4,14 +4,50 @@ use super::json::{self, text};
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
     manifest::{
-        Object,
-        compose::{HOST_NAME, LIFE_ANNOTATION, Life},
+        Object, ObjectKey,
+        compose::{HOST_NAME, LIFE_ANNOTATION, Life, SERVICE},
     },
 };
 use serde_json::{Value, json};
+use std::{
+    collections::BTreeMap,
+    net::Ipv4Addr,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 /// The node that stands for the one host of a project.
 const HOST_NODE: &str = "node-1";
+
+/// The pods that got the order `Remove`.
+#[derive(Default)]
+pub(super) struct Removals(Mutex<BTreeMap<ObjectKey, Removal>>);
+
+struct Removal {
+    service: Value,
+    /// `None` once a new pod has it.
+    address: Option<Ipv4Addr>,
+}
+
+impl Removals {
+    pub(super) fn add(&self, pod: &Value) {
+        let removal = Removal { service: pod["metadata"]["labels"][SERVICE].clone(), address: text(pod, "/status/podIP").parse().ok() };
+        self.all().insert(json::key(pod), removal);
+    }
+
+    pub(super) fn pods(&self) -> Vec<ObjectKey> {
+        self.all().keys().cloned().collect()
+    }
+
+    /// Hands this pod the address of a removed one of its service.
+    pub(super) fn take_address(&self, pod: &Value) -> Option<Ipv4Addr> {
+        let service = &pod["metadata"]["labels"][SERVICE];
+        self.all().values_mut().filter(|removal| removal.service == *service).find_map(|removal| removal.address.take())
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<ObjectKey, Removal>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// `None` unless the pod is the container of a Compose service.
 pub(super) fn of(pod: &Value) -> Option<Life> {

@@ -200,6 +200,13 @@ impl Target for LocalTarget {
     }
 
     async fn order(&self, container: &ContainerRef, order: Order) -> Result<(), TargetError> {
+        if order == Order::Remove {
+            let pods = self.cluster.store.list("Pod", Some(&container.namespace));
+            if let Some(pod) = pods.iter().find(|pod| text(pod, "/metadata/name") == container.pod) {
+                self.cluster.removals.add(pod);
+            }
+            return Ok(());
+        }
         self.cluster.orders.send_if_modified(|all| all.insert(container.clone(), order) != Some(order));
         Ok(())
     }

@@ -23,6 +23,8 @@ use std::{
 
 /// After this time a service starts without the one that it depends on.
 const DEPENDENCIES: Duration = Duration::from_secs(20);
+/// After this time a service starts although removed containers still run.
+const REMOVAL: Duration = Duration::from_mins(10);
 
 impl Worker {
     /// Whether the restart policy leaves the container stopped after this exit.
@@ -39,12 +41,25 @@ impl Worker {
     /// Waits until each service of `depends_on` that is deployed has started, or cannot.
     pub(super) async fn await_dependencies(&self) {
         let Some(life) = &self.life else { return };
+        self.await_removals().await;
+
         let poll = || async {
             let awaited = life.depends_on.keys().find(|service| !self.has_started(service));
             Ok::<_, TimedOut>(awaited.map_or(Look::Ready(()), |service| Look::NotYet(format!("{service} has not started"))))
         };
         if let Err(late) = Until::within(DEPENDENCIES).met(format!("the dependencies of {}", self.key), poll).await {
             tracing::warn!(%late, "a service starts without its dependencies");
+        }
+    }
+
+    /// Waits as `up` does for the end of `down`.
+    async fn await_removals(&self) {
+        let poll = || async {
+            let left = self.cluster.removals.pods().into_iter().find(|pod| *pod != self.key && self.cluster.store.get(pod).is_some());
+            Ok::<_, TimedOut>(left.map_or(Look::Ready(()), |pod| Look::NotYet(format!("{pod} is still there"))))
+        };
+        if let Err(late) = Until::within(REMOVAL).met(format!("the removed containers to go before {}", self.key), poll).await {
+            tracing::warn!(%late, "a service starts beside removed containers");
         }
     }
 

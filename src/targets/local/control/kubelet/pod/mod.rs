@@ -280,9 +280,10 @@ impl Worker {
         self.cluster.enforce_policies().await
     }
 
-    /// A Compose container has its fixed address, or after a reboot the one that it had.
+    /// A Compose container has its fixed address, or after a reboot or the order `Remove` the one that it had.
     fn wanted_address(&self) -> Option<Ipv4Addr> {
-        self.life.as_ref()?.wiring.address.or_else(|| text(&self.pod, "/status/podIP").parse().ok())
+        let own = self.life.as_ref()?.wiring.address.or_else(|| text(&self.pod, "/status/podIP").parse().ok());
+        own.or_else(|| self.cluster.removals.take_address(&self.pod))
     }
 
     /// Ends what is left and takes it off the machine; `ended` if the pod came to its end, not its node.
