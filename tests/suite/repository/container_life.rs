@@ -261,6 +261,49 @@ fn an_address_that_may_be_the_host_is_not_tested() {
     run(&compose, "", "check compose.yaml").is(4, &["write host.docker.internal"]);
 }
 
+/// A master that publishes the port 16401, and a second server.
+fn pair(ports: &str, command: &str) -> String {
+    single("ports: ['16401:6379']") + &format!("  copy: {{image: 'redis:7.0', ports: [{ports}], command: '{command}'}}\n")
+}
+
+#[rstest]
+#[case::announced("'6379:6379'", "--replicaof 192.0.2.7 16401 --replica-announce-ip 192.0.2.7", true)]
+#[case::a_published_master("", "--replicaof 192.168.77.5 16401", true)]
+#[case::a_variable("'6379:6379'", "--replicaof ${TILL_IP} 16401 --replica-announce-ip ${TILL_IP}", true)]
+#[case::a_node("'6379:6379', '16379:16379'", "--cluster-enabled yes --cluster-announce-ip 192.168.77.5", true)]
+#[case::no_bus("'6379:6379'", "--cluster-enabled yes --cluster-announce-ip 192.168.77.5", false)]
+#[case::a_variable_without_bus("'6379:6379'", "--cluster-enabled yes --cluster-announce-ip ${TILL_IP}", false)]
+#[case::two_variables("'6379:6379'", "--replicaof ${TILL_MASTER} 16401 --replica-announce-ip ${TILL_IP}", false)]
+#[case::an_unpublished_master("'6379:6379'", "--replicaof 192.168.77.5 16402 --replica-announce-ip 192.168.77.5", false)]
+#[case::on_loopback("'127.0.0.1:6379:6379'", "--replicaof redis 6379 --replica-announce-ip 192.168.77.5", false)]
+#[case::a_random_port("'6379'", "--replicaof redis 6379 --replica-announce-ip 192.168.77.5", false)]
+#[case::two_machines("'6379:6379'", "--replicaof 192.168.77.6 16401 --replica-announce-ip 192.168.77.5", false)]
+#[case::its_own_port("'6379:6379'", "--replicaof 192.168.77.5 6379", false)]
+#[case::of_a_container("", "--replicaof 172.18.0.2 16401", false)]
+fn an_address_is_the_host_if_its_ports_are_published(#[case] ports: &str, #[case] command: &str, #[case] is_host: bool) {
+    let output = run(&pair(ports, command), "", "check compose.yaml").output;
+    let is_refused = output.contains("which no service has") || output.contains("the unset variable TILL_");
+    assert_eq!(is_refused, !is_host, "{output}");
+}
+
+#[rstest]
+#[case::written("192.0.2.7", "192.0.2.7", "assuming that 192.0.2.7 is the host")]
+#[case::unset("${TILL_IP}", "172.17.0.1", "assuming that TILL_IP is the host")]
+fn an_assumed_host_leads_only_to_the_published_ports(#[case] written: &str, #[case] address: &str, #[case] caveat: &str) {
+    let own = TcpListener::bind("127.0.0.1:0").expect("a listener");
+    own.set_nonblocking(true).expect("it need not block");
+    let unpublished = own.local_addr().expect("its address").port();
+    let options = format!("--replicaof {written} 16401 --replica-announce-ip {written} --replica-announce-port 16402");
+    let compose = pair("'16402:6379'", &options).replace("ports: ['16401", "command: --repl-diskless-sync-delay 0, ports: ['16401");
+    let ping = |port: u16| {
+        format!("Given Redis runs\nWhen the command \"redis-cli -h {address} -p {port} ping\" is run in Redis\nThen the answer is \"PONG\"")
+    };
+
+    verify(&compose, &ping(16402)).is(0, &[caveat]);
+    verify(&compose, &ping(unpublished)).is(1, &["refused"]);
+    assert!(own.accept().is_err(), "a container reached this machine");
+}
+
 #[rstest]
 #[case::a_name("sentinel-of-a-name", "stopped", true)]
 #[case::no_restart_policy("sentinel-of-a-fixed-address", "killed", false)]

@@ -290,12 +290,15 @@ impl Project {
         }
     }
 
-    fn into_set(self, remarks: Remarks) -> Result<(ManifestSet, Vec<Untested>), ManifestError> {
+    fn into_set(mut self, remarks: Remarks) -> Result<(ManifestSet, Vec<Untested>), ManifestError> {
         let (mut set, mut untested) = (ManifestSet { remarks, ..ManifestSet::default() }, Vec::new());
         self.add_services(&mut set, &mut untested);
         set.settle();
         let roles = Roles::of(&set);
-        let addresses = self.addresses(&set);
+        let addresses = self.addresses(&set, &roles);
+        if let Some(variable) = addresses.host_variable() {
+            self.unset.remove(variable);
+        }
         self.record_lives(&mut set, &roles, &addresses);
         for server in roles.servers() {
             let Some(object) = set.objects.iter_mut().find(|object| object.key() == server.id.workload) else { continue };

@@ -1,6 +1,8 @@
 //! Stand-ins for the variables that a checkout does not set. None of them decides what a Redis keeps.
 
 use super::{
+    Project,
+    addresses::HOST_GATEWAY,
     canonical::entries_mut,
     merge::merge,
     variables::{Variables, interpolate, lookup, strings_mut},
@@ -54,6 +56,11 @@ impl Usage {
         self.option().is_some_and(|option| !is_password(option) && HARMLESS_OPTIONS.iter().all(|(name, _)| *name != option))
     }
 
+    /// Whether the variable is the address that a server announces as its own.
+    fn is_announced(&self) -> bool {
+        self.option().is_some_and(|option| option.ends_with("-announce-ip"))
+    }
+
     fn stand_in(&self, name: &str) -> Option<&'static str> {
         let (before, name) = (self.before.rsplit(' ').next().unwrap_or_default(), name.to_lowercase());
         match self.field.as_str() {
@@ -71,13 +78,25 @@ impl Usage {
     }
 }
 
+impl Project {
+    /// The unset variables whose stand-in is the address of the host.
+    pub(super) fn announced_variables(&self) -> Vec<&String> {
+        self.unset.iter().filter(|(_, usages)| usages.iter().any(Usage::is_announced)).map(|(name, _)| name).collect()
+    }
+}
+
 /// The value for an unset variable. `example` is the one from a sample of the env file.
 pub(super) fn stand_in(name: &str, usages: &[Usage], example: Option<&String>) -> String {
     if is_password(name) || usages.iter().filter_map(Usage::option).any(is_password) {
         return STAND_IN_PASSWORD.into();
     }
-    let by_usage = || usages.iter().find_map(|usage| usage.stand_in(name)).unwrap_or_default().to_owned();
-    example.filter(|value| !value.is_empty()).cloned().unwrap_or_else(by_usage)
+    if let Some(value) = example.filter(|value| !value.is_empty()) {
+        return value.clone();
+    }
+    if usages.iter().any(Usage::is_announced) {
+        return HOST_GATEWAY.to_string();
+    }
+    usages.iter().find_map(|usage| usage.stand_in(name)).unwrap_or_default().to_owned()
 }
 
 /// The key below which a service or a document keeps the uses of unset variables, by field. They follow it through `extends` and merging.

@@ -56,6 +56,7 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
         applied.assumed.extend(life::give(object, &mut outgoing));
         api::put(&cluster.store, &outgoing, cluster.options.toleration).map_err(|refusal| refused(object, refusal))?;
     }
+    applied.assumed.extend(objects.iter().find_map(life::assumed_host));
     applied.without_program.sort();
     applied.without_program.dedup();
     let mut seen = std::collections::BTreeSet::new();

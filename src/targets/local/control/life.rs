@@ -54,6 +54,11 @@ pub(super) fn of(pod: &Value) -> Option<Life> {
     serde_json::from_str(pod["metadata"]["annotations"][LIFE_ANNOTATION].as_str()?).ok()
 }
 
+/// The record for an address that is taken as the host's.
+pub(super) fn assumed_host(service: &Object) -> Option<Assumption> {
+    Some(service.life()?.wiring.assumed_host?.assumption())
+}
+
 /// Writes the life of a service into the pod template that goes out. Returns what that assumes of the host.
 pub(super) fn give(service: &Object, outgoing: &mut Value) -> Option<Assumption> {
     let life = service.life()?;

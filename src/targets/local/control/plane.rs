@@ -8,7 +8,11 @@ use super::{
 };
 use crate::{manifest::compose::HOST_GATEWAY, targets::status::ContainerStatus};
 use serde_json::Value;
-use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+    sync::Arc,
+};
 
 const ZONE: &str = "svc.cluster.local";
 
@@ -45,6 +49,15 @@ pub(super) fn desired(store: &Store) -> (Vec<ServiceRule>, Names) {
     (rules, names)
 }
 
+/// The addresses that Compose containers take as their host's.
+pub(super) fn host_addresses(store: &Store) -> BTreeSet<Ipv4Addr> {
+    let mut addresses = BTreeSet::new();
+    for pod in store.list("Pod", None) {
+        addresses.extend(life::of(&pod).and_then(|life| life.wiring.assumed_host).map(|host| host.address));
+    }
+    addresses
+}
+
 /// The names of the host that a Compose container uses, and the ports of the host that lead to it while it runs.
 fn add_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
     let Some(life) = life::of(pod) else { return };
@@ -56,8 +69,12 @@ fn add_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
     if !ContainerStatus::only(pod).is_running() {
         return;
     }
+    let mut hosts = BTreeSet::from([HOST_GATEWAY]);
+    hosts.extend(life.wiring.assumed_host.map(|host| host.address));
     for (port, target) in life.wiring.published {
-        rules.push(ServiceRule { address: Some(HOST_GATEWAY), port, endpoints: vec![(address, target)], ..ServiceRule::default() });
+        for host in &hosts {
+            rules.push(ServiceRule { address: Some(*host), port, endpoints: vec![(address, target)], ..ServiceRule::default() });
+        }
     }
 }
 

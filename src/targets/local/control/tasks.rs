@@ -47,6 +47,11 @@ async fn carry(cluster: Arc<Cluster>) {
     loop {
         changes.mark_unchanged();
         let wanted = plane::desired(&cluster.store);
+        for address in plane::host_addresses(&cluster.store) {
+            if let Err(error) = cluster.network.add_host_address(address).await {
+                tracing::error!("{:#}", anyhow::Error::from(error));
+            }
+        }
         if wanted.1 != known.1 {
             cluster.network.set_names(wanted.1.clone());
         }

@@ -43,7 +43,7 @@ pub(super) fn connect() -> io::Result<Handle> {
 pub(super) async fn loopback(handle: &Handle, addresses: &[Ipv4Addr], range: Option<(Ipv4Addr, u8, Ipv4Addr)>) -> io::Result<()> {
     handle.link().change(LinkUnspec::new_with_index(LOOPBACK).up().build()).execute().await.map_err(io_error)?;
     for address in addresses {
-        handle.address().add(LOOPBACK, (*address).into(), 32).execute().await.map_err(io_error)?;
+        add_own(handle, *address).await?;
     }
     if let Some((to, prefix, source)) = range {
         let route = RouteMessageBuilder::<Ipv4Addr>::new()
@@ -55,6 +55,11 @@ pub(super) async fn loopback(handle: &Handle, addresses: &[Ipv4Addr], range: Opt
         handle.route().add(route).execute().await.map_err(io_error)?;
     }
     Ok(())
+}
+
+/// Gives the loopback device one more address.
+pub(super) async fn add_own(handle: &Handle, address: Ipv4Addr) -> io::Result<()> {
+    handle.address().add(LOOPBACK, address.into(), 32).execute().await.map_err(io_error)
 }
 
 /// Where the range leads as far as no pod has the address: to a link on which nobody answers, so that a client that connects hears after a

@@ -47,6 +47,8 @@ const GRAVES: usize = 32;
 struct Addresses {
     taken: BTreeSet<Ipv4Addr>,
     last: u16,
+    /// Those of the host of Compose containers, besides its gateway.
+    of_host: BTreeSet<Ipv4Addr>,
 }
 
 impl Network {
@@ -113,7 +115,22 @@ impl Network {
     /// # Errors
     /// [`TargetError::Broken`] when `nft` refuses.
     pub async fn set_services(&self, rules: &[ServiceRule]) -> Result<(), TargetError> {
-        self.load("setting the Services", services::rules(rules, Self::NODE)).await
+        let mut hosts = vec![HOST_GATEWAY];
+        hosts.extend(self.addresses.lock().unwrap_or_else(PoisonError::into_inner).of_host.iter().copied());
+        self.load("setting the Services", services::rules(rules, &hosts, Self::NODE)).await
+    }
+
+    /// Makes an address the hub's own, like the gateway: what is sent to it reaches a published port or is refused.
+    ///
+    /// # Errors
+    /// [`TargetError::Broken`] when the kernel refuses.
+    pub(in crate::targets::local) async fn add_host_address(&self, address: Ipv4Addr) -> Result<(), TargetError> {
+        let is_new = !Self::is_own(address) && self.addresses.lock().unwrap_or_else(PoisonError::into_inner).of_host.insert(address);
+        if !is_new {
+            return Ok(());
+        }
+        let added = link::add_own(&self.netlink, address).await;
+        added.map_err(|error| TargetError::broken(format!("giving {address} to the host of the network {}", self.name), error))
     }
 
     /// Replaces what is cut between pods: a table of its own, so that Services change nothing of it, nor it of them.

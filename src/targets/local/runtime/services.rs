@@ -20,8 +20,8 @@ pub(super) const CLUSTER_IPS: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 96, 0, 0), 12)
 /// * Endpoints are chosen at random, or by the client's address where it is to stay with one.
 /// * The resolver is reached behind its ClusterIP, as the pods of a cluster's name server are.
 /// * A pod that reaches itself through its Service is answered by way of the node, else it would drop its own address as forged.
-/// * A connection to a published port of a Compose container comes from the host, as in Docker.
-pub(super) fn rules(services: &[ServiceRule], node: Ipv4Addr) -> String {
+/// * A connection to a published port of a Compose container comes from the gateway, as in Docker. `hosts` are the host's addresses.
+pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr) -> String {
     let mut map = Vec::new();
     let mut chains = String::new();
     let mut selves = BTreeSet::new();
@@ -58,11 +58,10 @@ pub(super) fn rules(services: &[ServiceRule], node: Ipv4Addr) -> String {
         let selves: Vec<_> = selves.into_iter().collect();
         format!("  ip saddr . ip daddr {{ {} }} snat to {node}\n", selves.join(", "))
     };
-    let from_host = if places.iter().any(|(_, address, _)| *address == HOST_GATEWAY) {
-        format!("  ct original ip daddr {HOST_GATEWAY} snat to {HOST_GATEWAY}\n")
-    } else {
-        String::new()
-    };
+    let mut from_host = String::new();
+    for host in hosts.iter().filter(|host| places.iter().any(|(_, address, _)| address == *host)) {
+        let _ = writeln!(from_host, "  ct original ip daddr {host} snat to {HOST_GATEWAY}");
+    }
     let (network, prefix) = CLUSTER_IPS;
     // Asking for the state also keeps connection tracking switched on when no Service has endpoints, without which established
     // connections would lose their endpoint.
@@ -112,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_service_without_endpoints_has_no_rule_but_the_refusal() {
-        let rules = rules(&[service(&[])], NODE);
+        let rules = rules(&[service(&[])], &[], NODE);
         assert!(!rules.contains("10.96.1.1"), "{rules}");
         assert!(rules.contains("reject with tcp reset"));
     }
@@ -121,8 +120,8 @@ mod tests {
     fn several_endpoints_are_chosen_at_random_and_one_directly() {
         let one = (Ipv4Addr::new(10, 244, 0, 2), 6379);
         let two = (Ipv4Addr::new(10, 244, 0, 3), 6379);
-        assert!(rules(&[service(&[one])], NODE).contains("dnat to 10.244.0.2:6379"));
-        let several = rules(&[service(&[one, two])], NODE);
+        assert!(rules(&[service(&[one])], &[], NODE).contains("dnat to 10.244.0.2:6379"));
+        let several = rules(&[service(&[one, two])], &[], NODE);
         assert!(several.contains("numgen random mod 2 map { 0 : 10.244.0.2 . 6379, 1 : 10.244.0.3 . 6379 }"), "{several}");
         assert!(several.contains("{ 10.244.0.2 . 10.244.0.2, 10.244.0.3 . 10.244.0.3 }"), "{several}");
     }
@@ -131,13 +130,20 @@ mod tests {
     fn of_two_rules_for_one_place_the_first_stands() {
         let first = service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]);
         let second = service(&[(Ipv4Addr::new(10, 244, 0, 3), 1)]);
-        let rules = rules(&[first, second], NODE);
+        let rules = rules(&[first, second], &[], NODE);
         assert!(rules.contains("10.244.0.2") && !rules.contains("10.244.0.3"), "{rules}");
+    }
+
+    #[test]
+    fn a_connection_to_any_address_of_the_host_comes_from_the_gateway() {
+        let host = Ipv4Addr::new(192, 0, 2, 7);
+        let published = ServiceRule { address: Some(host), ..service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]) };
+        assert!(rules(&[published], &[HOST_GATEWAY, host], NODE).contains("ct original ip daddr 192.0.2.7 snat to 172.17.0.1\n"));
     }
 
     #[test]
     fn a_headless_service_has_no_rule() {
         let headless = ServiceRule { address: None, ..service(&[(Ipv4Addr::new(10, 244, 0, 2), 1)]) };
-        assert_eq!(rules(&[headless], NODE), rules(&[], NODE));
+        assert_eq!(rules(&[headless], &[], NODE), rules(&[], &[], NODE));
     }
 }
