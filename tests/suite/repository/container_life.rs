@@ -286,6 +286,22 @@ fn an_address_is_the_host_if_its_ports_are_published(#[case] ports: &str, #[case
     assert_eq!(is_refused, !is_host, "{output}");
 }
 
+#[test]
+#[ignore = "slow: runs a Cluster"]
+fn a_service_creates_a_cluster_at_the_address_of_the_host() {
+    let options = "--cluster-enabled yes --appendonly yes --cluster-announce-ip 192.0.2.7";
+    let node = |port: u16| {
+        format!("  n{port}: {{image: 'redis:7.0', ports: ['{port}:{port}', '1{port}:1{port}'], command: {options} --port {port}}}\n")
+    };
+    let create = "redis-cli --cluster create 192.0.2.7:7401 192.0.2.7:7402 192.0.2.7:7403 --cluster-yes";
+    let nodes = [7401, 7402, 7403].map(node).concat();
+    let compose = format!("services:\n{nodes}  join: {{image: 'redis:7.0', restart: on-failure, command: '{create}'}}\n");
+
+    let answer = run(&compose, "", "verify compose.yaml --event container-killed -v");
+    answer.is(0, &["192.0.2.7 is the address of no service"]);
+    assert!(!answer.output.contains("cluster-not-formed"), "{}", answer.output);
+}
+
 #[rstest]
 #[case::written("192.0.2.7", "192.0.2.7", "assuming that 192.0.2.7 is the host")]
 #[case::unset("${TILL_IP}", "172.17.0.1", "assuming that TILL_IP is the host")]

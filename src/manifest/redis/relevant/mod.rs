@@ -3,7 +3,10 @@
 mod namespace;
 mod system;
 
-use super::{roles::ContainerId, stand_in::nearly::is_nearly};
+use super::{
+    roles::{Command, ContainerId},
+    stand_in::nearly::is_nearly,
+};
 use crate::{
     base::products,
     manifest::{
@@ -87,6 +90,13 @@ fn sets_redis_up(job: &Workload<'_>) -> bool {
     job.object.kind() == "Job" && job.containers().any(|container| products::mentions_redis(container.image().base()))
 }
 
+/// Whether it is a Compose service that creates a Cluster through the ports of the host, and so names no service.
+fn creates_cluster_at_host(set: &Index<'_>, service: &Workload<'_>) -> bool {
+    let uses_host = service.object.life().is_some_and(|life| life.wiring.assumed_host.is_some() && life.wiring.uses.is_some());
+    let has_tools = service.containers().any(|container| container.image().family().is_some());
+    uses_host && has_tools && set.commands(service).iter().any(Command::creates_cluster)
+}
+
 /// One sentence about the unrelated objects, given the kind of each; `None` if there are none.
 pub(crate) fn left_alone<'k>(rest: impl Iterator<Item = &'k str>) -> Option<String> {
     let rest: Vec<&str> = rest.collect();
@@ -143,6 +153,9 @@ impl<'s> Needed<'s> {
         }
         for job in set.all.workloads().filter(|job| sets_redis_up(job) && namespaces.contains(job.object.namespace())) {
             needed.workload(&job.object.key());
+        }
+        for service in set.all.workloads().filter(|service| creates_cluster_at_host(set, service)) {
+            needed.workload(&service.object.key());
         }
         needed
     }
