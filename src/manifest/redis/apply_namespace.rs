@@ -1,19 +1,33 @@
-//! Gives objects without a namespace the one that `kubectl apply -n` would: as the user states it, or as their host names show it.
+//! Gives objects without a namespace the one that `kubectl apply -n` would: as the user states it, or as the servers show it.
 
-use super::stand_in::nearly::is_nearly;
-use crate::manifest::{Index, ManifestSet, Object, Place, Roles, Workload, kinds, pointer};
+use super::{
+    roles::{Call, Server},
+    stand_in::{makers::Maker, nearly::is_nearly, references::Reference},
+};
+use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Place, Roles, Workload, kinds, pointer};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 const DEFAULT: &str = "default";
 const FIELD: &str = "/metadata/namespace";
-/// Among the places of an object whose namespace was inferred: the field with the host name that shows it.
+/// Among the places of an object whose namespace was inferred: the host name or the object that shows it.
 const INFERRED_FROM: &str = "/inferred-namespace";
+/// Among the places of an object that shows the namespace, because a server needs it there.
+const NEEDED: &str = "/needed-in-namespace";
 
 impl Object {
     /// Whether it is in `default` only because its file names no namespace.
     fn lacks_namespace(&self) -> bool {
         self.namespace() == DEFAULT && !self.places.contains_key(FIELD)
+    }
+
+    pub(crate) fn has_inferred_namespace(&self) -> bool {
+        self.places.contains_key(INFERRED_FROM)
+    }
+
+    /// Whether it states no namespace, and a server that states one needs it there.
+    pub(crate) fn shows_namespace(&self) -> bool {
+        self.places.contains_key(NEEDED)
     }
 
     /// Moves it into an inferred namespace, unless it has its own.
@@ -27,7 +41,7 @@ impl Object {
 
 impl ManifestSet {
     /// [`Self::settle`] for objects that `kubectl apply` sends, and no release.
-    pub(in crate::manifest) fn settle_in(&mut self, stated: Option<&str>) {
+    pub(in crate::manifest) fn settle_in(&mut self, stated: Option<&str>, is_kustomized: bool) {
         let names_default = self.objects.iter().any(|object| object.namespace() == DEFAULT);
         if let Some(namespace) = stated {
             for object in self.objects.iter_mut().filter(|object| object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind()))
@@ -38,24 +52,89 @@ impl ManifestSet {
 
         self.settle();
         if stated.is_none() && !names_default {
-            self.infer_namespace();
+            self.infer_namespace(is_kustomized);
         }
     }
 
-    /// Moves the objects without a namespace into the only one in which the servers look for their own Services.
-    pub(crate) fn infer_namespace(&mut self) {
-        let Some((namespace, place)) = self.namespace_in_hosts() else { return };
+    /// Moves the objects without a namespace into the only one in which the servers look for their own Services,
+    /// or in which they need one of these objects. A kustomization has its own field for the latter.
+    pub(crate) fn infer_namespace(&mut self, is_kustomized: bool) {
+        let in_hosts = self.namespace_in_hosts();
+        let needed = if in_hosts.is_some() || is_kustomized { Vec::new() } else { self.needed_elsewhere() };
+        let of_needed = needed.first().map(|(position, namespace)| (namespace.clone(), self.objects[*position].place.clone()));
+        let Some((namespace, place)) = in_hosts.or(of_needed) else { return };
+        for (position, _) in needed {
+            let object = &mut self.objects[position];
+            object.places.insert(NEEDED.to_owned(), object.place.clone());
+        }
         for object in &mut self.objects {
             object.assume_namespace(&namespace, &place);
         }
 
         let remedy = "state it with --release-namespace";
-        self.remark(place, format!("the namespace of Redis is in no file, so {namespace} is assumed from this host name; {remedy}"));
+        let of_host = || format!("the namespace of Redis is in no file, so {namespace} is assumed from this host name; {remedy}");
+        let text = self.unstated_namespace().unwrap_or_else(of_host);
+        self.remark(place, text);
+    }
+
+    /// Says which objects lack the namespace that the servers state, and how to state it.
+    pub(crate) fn unstated_namespace(&self) -> Option<String> {
+        let lacking: Vec<&Object> = self.objects.iter().filter(|object| object.shows_namespace()).collect();
+        let namespace = lacking.first()?.namespace();
+        let names: Vec<String> = lacking.iter().map(|object| format!("{} {}", object.kind(), object.name())).collect();
+        let (verb, them) = if names.len() == 1 { ("states", "it") } else { ("state", "them") };
+        Some(format!(
+            "{} {verb} no namespace and the servers need {them} in {namespace}, so `kubectl apply -n {namespace}` is assumed; \
+             add `namespace: {namespace}` to {them}, or state it with --release-namespace",
+            names.join(", ")
+        ))
     }
 
     /// The namespace that was inferred, and the field that shows it.
     pub(crate) fn inferred_namespace(&self) -> Option<(&str, &Place)> {
         self.objects.iter().find_map(|object| Some((object.namespace(), object.places.get(INFERRED_FROM)?)))
+    }
+
+    /// The positions of the objects without a namespace that servers need in their stated one, each with that. All must agree.
+    fn needed_elsewhere(&self) -> Vec<(usize, String)> {
+        let unplaced: Vec<(usize, &Object)> = self.objects.iter().enumerate().filter(|(_, object)| object.namespace() == DEFAULT).collect();
+        let is_open = unplaced.iter().all(|(_, object)| object.lacks_namespace() && !object.is_of_compose());
+        if unplaced.is_empty() || !is_open || self.workloads().all(|workload| workload.object.namespace() == DEFAULT) {
+            return Vec::new();
+        }
+
+        let index = Index::of(self);
+        let roles = Roles::of_index(&index);
+        let stated: BTreeSet<&str> = roles.servers().map(|server| server.id.workload.namespace.as_str()).collect();
+        let mut found = Vec::new();
+        for namespace in stated.into_iter().filter(|namespace| *namespace != DEFAULT) {
+            // An object would replace its namesake there.
+            if unplaced.iter().any(|(_, object)| index.named(object.kind(), namespace, object.name()).is_some()) {
+                continue;
+            }
+            let needed = self.needed_in(namespace);
+            let is_needed = |object: &Object| needed.contains(&ObjectKey { namespace: namespace.to_owned(), ..object.key() });
+            found.extend(unplaced.iter().filter(|(_, object)| is_needed(object)).map(|(position, _)| (*position, namespace.to_owned())));
+        }
+        if found.windows(2).all(|pair| pair[0].1 == pair[1].1) { found } else { Vec::new() }
+    }
+
+    /// What the servers that state this namespace need if the files are applied with it.
+    /// That leaves out what an operator makes, and what belongs to a server without a namespace.
+    fn needed_in(&self, namespace: &str) -> BTreeSet<ObjectKey> {
+        let mut moved = self.clone();
+        for object in &mut moved.objects {
+            object.assume_namespace(namespace, &Place::default());
+        }
+        let index = Index::of(&moved);
+        let roles = Roles::of_index(&index);
+
+        let (mut needed, mut taken) = (BTreeSet::new(), Maker::all_of(self).into_keys().collect::<BTreeSet<ObjectKey>>());
+        for server in roles.servers().filter(|server| server.id.workload.namespace == namespace) {
+            let keys = if self.get(&server.id.workload).is_some() { &mut needed } else { &mut taken };
+            keys.extend(needs(server, &index, &roles));
+        }
+        needed.difference(&taken).cloned().collect()
     }
 
     fn namespace_in_hosts(&self) -> Option<(String, Place)> {
@@ -102,6 +181,25 @@ impl ManifestSet {
         known.extend(named_namespaces(self.objects.iter(), services).into_iter().map(|(name, _)| name));
         known.iter().any(|other| is_nearly(namespace, other))
     }
+}
+
+/// What its pod refers to, its governing Service, and the Services of servers that it looks up.
+fn needs(server: &Server, index: &Index<'_>, roles: &Roles) -> Vec<ObjectKey> {
+    let Some(workload) = index.get(&server.id.workload).and_then(Workload::of) else { return Vec::new() };
+    let references = Reference::all_of(index, &workload).into_iter().chain(Reference::claims(&workload));
+    let mut keys: Vec<ObjectKey> = references.map(|reference| reference.to).collect();
+    if let Some(name) = workload.object.str_at("/spec/serviceName") {
+        keys.push(ObjectKey { kind: "Service".into(), namespace: workload.object.namespace().into(), name: name.into() });
+    }
+
+    let calls: Vec<Call> = workload.containers().flat_map(|container| Call::all_of(index, &container)).collect();
+    for service in roles.servers().flat_map(|other| &other.services) {
+        let is_master = server.configured_masters().any(|host| host.split('.').take(2).any(|label| label == service.key.name));
+        if is_master || calls.iter().any(|call| call.names(service)) {
+            keys.push(service.key.clone());
+        }
+    }
+    keys
 }
 
 fn is_client_job(object: &Object, index: &Index<'_>) -> bool {
@@ -200,10 +298,67 @@ spec:
         );
         let mut set = ManifestSet::default();
         set.read_in(&text, "a.yaml".as_ref()).expect("manifests");
-        set.settle_in(stated);
+        set.settle_in(stated, false);
 
         assert_eq!([set.objects[0].namespace(), set.objects[1].namespace()], [expected; 2]);
         assert_eq!(set.inferred_namespace().map(|(_, place)| place.line), (expected != DEFAULT).then_some(8));
+    }
+
+    const STATED: &str = "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: redis, namespace: shop}
+spec:
+  serviceName: peers
+  template:
+    metadata: {labels: {app: redis}}
+    spec:
+      initContainers: [{name: wait, image: redis, command: [redis-cli, -h, asked, ping]}]
+      containers: [{name: redis, image: redis, args: [--replicaof, primary, '6379'], envFrom: [{secretRef: {name: login}}]}]
+      volumes: [{name: a, configMap: {name: conf}}, {name: b, persistentVolumeClaim: {claimName: data}}]
+";
+    const OTHER: &str = "{apiVersion: v1, kind: Pod, metadata: {name: other}, \
+        spec: {containers: [{name: a, image: redis, envFrom: [{secretRef: {name: login}}]}]}}";
+
+    fn beside_stated(kind: &str, name: &str, more: &str) -> ManifestSet {
+        let spec = if kind == "Service" { ", spec: {selector: {app: redis}, ports: [{port: 6379}]}" } else { "" };
+        let text = format!("{STATED}---\n{{apiVersion: v1, kind: {kind}, metadata: {{name: {name}}}{spec}}}\n---\n{more}");
+        let mut set = ManifestSet::default();
+        set.read_in(&text, "a.yaml".as_ref()).expect("manifests");
+        set
+    }
+
+    #[rstest::rstest]
+    #[case::the_governing_service("Service", "peers", "", "shop")]
+    #[case::the_master("Service", "primary", "", "shop")]
+    #[case::a_service_in_a_command("Service", "asked", "", "shop")]
+    #[case::a_config("ConfigMap", "conf", "", "shop")]
+    #[case::a_secret("Secret", "login", "", "shop")]
+    #[case::a_claim("PersistentVolumeClaim", "data", "", "shop")]
+    #[case::a_service_for_clients("Service", "front", "", "default")]
+    #[case::another_kind("Secret", "conf", "", "default")]
+    #[case::default_is_written("Service", "peers, namespace: default", "", "default")]
+    #[case::another_is_written("Service", "peers, namespace: blog", "", "blog")]
+    #[case::it_is_there("Secret", "login", "{apiVersion: v1, kind: Secret, metadata: {name: login, namespace: shop}}", "default")]
+    #[case::of_a_server_without_one("Secret", "login", OTHER, "default")]
+    #[case::needed_in_two("Secret", "login", &OTHER.replace("other", "other, namespace: blog"), "default")]
+    fn a_needed_object_shows_the_namespace(#[case] kind: &str, #[case] name: &str, #[case] more: &str, #[case] expected: &str) {
+        let mut set = beside_stated(kind, name, more);
+        set.settle_in(None, false);
+
+        assert_eq!(set.objects[1].namespace(), expected);
+        let start = format!("{kind} {name} states no namespace");
+        let is_told = set.remarks.iter().any(|(_, text)| text.starts_with(&start) && text.contains("add `namespace: shop`"));
+        assert_eq!([is_told, set.inferred_namespace().is_some()], [expected == "shop"; 2]);
+    }
+
+    #[rstest::rstest]
+    #[case::kustomized(None, true, "default")]
+    #[case::stated(Some("default"), false, "default")]
+    #[case::another_stated(Some("blog"), false, "blog")]
+    fn a_needed_object_overrules_no_tool_or_flag(#[case] stated: Option<&str>, #[case] is_kustomized: bool, #[case] expected: &str) {
+        let mut set = beside_stated("Service", "peers", "");
+        set.settle_in(stated, is_kustomized);
+        assert_eq!(set.objects[1].namespace(), expected);
     }
 
     proptest! {

@@ -242,7 +242,7 @@ impl Subject {
     fn infer_namespace(&self, set: &mut ManifestSet) {
         let has_releases = self.releases().is_some_and(|releases| !releases.is_empty() || !releases.declared.is_empty());
         if !self.with.is_empty() && !has_releases && self.options.charts.namespace.is_none() {
-            set.infer_namespace();
+            set.infer_namespace(self.releases().is_some_and(|releases| releases.is_kustomized));
         }
     }
 

@@ -226,3 +226,19 @@ fn an_anonymous_volume_promised_nothing(#[case] more: &str) {
     expect(&output, 0, PASSES);
     assert!(!output.1.contains("error["), "{}", output.1);
 }
+
+#[rstest]
+#[case::dropped(["ops", "ops"], ["ops", ""], 4, "Service jobs states no namespace after the change")]
+#[case::added_to_redis_alone(["", ""], ["ops", ""], 4, "Service jobs states no namespace after the change")]
+#[case::stated_at_last(["ops", ""], ["ops", "ops"], 0, "")]
+fn no_change_passes_by_an_assumed_namespace(#[case] old: [&str; 2], #[case] new: [&str; 2], #[case] exit: i32, #[case] words: &str) {
+    let service = "apiVersion: v1\nkind: Service\nmetadata: {name: jobs}\nspec: {clusterIP: None, selector: {app: jobs}}\n";
+    let within = |text: &str, namespace: &str| match namespace {
+        "" => text.to_owned(),
+        _ => text.replace("{name: jobs}", &format!("{{name: jobs, namespace: {namespace}}}")),
+    };
+    let [old, new] = [old, new].map(|[of_redis, of_service]| format!("{}---\n{}", within(CLAIM, of_redis), within(service, of_service)));
+    let (code, output) = between(&[("a/r.yaml", &old)], &[("a/r.yaml", &new)], &[]);
+    // A Redis that moves may also be blocked for its data.
+    assert!((code == Some(exit) || exit == 4 && code == Some(1)) && output.contains(words), "{code:?}\n{output}");
+}

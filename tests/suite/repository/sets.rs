@@ -61,6 +61,21 @@ fn objects_without_a_namespace_get_that_of_their_owner(#[case] flags: &str, #[ca
     sentinel_set().run(&format!("list redis.yaml script.yaml {flags}")).is(0, &[redis]);
 }
 
+#[rstest]
+#[case::a_folder("a", true)]
+#[case::a_stated_namespace("a --release-namespace default", false)]
+#[case::a_kustomization("b", false)]
+fn check_names_the_object_that_lacks_the_namespace_of_its_servers(#[case] arguments: &str, #[case] is_assumed: bool) {
+    let text = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: jobs, namespace: ops}
+spec:\n  serviceName: jobs\n  selector: {matchLabels: {app: jobs}}
+  template: {metadata: {labels: {app: jobs}}, spec: {containers: [{name: redis, image: 'redis:7'}]}}
+---\napiVersion: v1\nkind: Service\nmetadata: {name: jobs}\nspec: {clusterIP: None, selector: {app: jobs}, ports: [{port: 6379}]}\n";
+    let repository = Repository::of(&[("a/r.yaml", text), ("b/r.yaml", text), ("b/kustomization.yaml", "resources: [r.yaml]\n")]);
+    let answer = repository.run(&format!("check {arguments}"));
+    assert!(answer.output.contains("StatefulSet ops/jobs"), "{}", answer.output);
+    assert_eq!(answer.output.contains("Service jobs states no namespace"), is_assumed, "{}", answer.output);
+}
+
 #[test]
 fn a_system_may_list_plain_manifests() {
     let repository = sentinel_set();

@@ -92,6 +92,30 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
     if !all.iter().any(|loss| loss.stops_redis) {
         all.extend(unproven_certificates(pair, &old, &new));
     }
+    all.extend(unstated_namespaces(pair));
+    all
+}
+
+/// A run assumes the servers' namespace for an object that they need. That proves nothing if the base did not rely on it.
+fn unstated_namespaces(pair: &Pair<'_>) -> Vec<Loss> {
+    let objects = &pair.new.index.all.objects;
+    if !objects.iter().any(Object::shows_namespace) {
+        return Vec::new();
+    }
+
+    let assumed_before = pair.old.index.all.inferred_namespace().map(|(namespace, _)| namespace);
+    let mut all = Vec::new();
+    for object in objects.iter().filter(|object| object.has_inferred_namespace()) {
+        let (key, namespace) = (object.key(), object.namespace());
+        let was_stated = pair.old.index.get(&key).is_some_and(|old| !old.has_inferred_namespace());
+        let is_newly_assumed = object.shows_namespace() && assumed_before != Some(namespace);
+        if is_newly_assumed || was_stated && (object.shows_namespace() || pair.new.state.running.get(&key).is_some()) {
+            let (kind, name) = (object.kind(), object.name());
+            let text = format!("{kind} {name} states no namespace after the change. It is in {namespace} only if it is applied there.");
+            let fix = format!("Add `namespace: {namespace}` to it, or pass `--release-namespace {namespace}` if you apply it there.");
+            all.push(Loss::new(REFERENCE_MISSING, Severity::Untested, &key, object.place.clone(), text, &fix));
+        }
+    }
     all
 }
 

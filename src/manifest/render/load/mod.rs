@@ -141,7 +141,7 @@ impl Loader {
         self.follow_skipped(&mut set).await;
         self.releases.untested.extend(untested::of_operators(&set));
         if self.releases.declared.is_empty() && (self.releases.is_empty() || self.options.charts.namespace.is_some()) {
-            set.settle_in(self.options.charts.namespace.as_deref());
+            set.settle_in(self.options.charts.namespace.as_deref(), self.releases.is_kustomized);
         } else {
             set.settle();
         }
@@ -210,6 +210,7 @@ impl Loader {
                 });
             }
         }
+        self.releases.is_kustomized |= !kustomizations.is_empty();
         for kustomization in kustomizations {
             built.append(self.kustomize(path, build(&kustomization)).await?);
         }

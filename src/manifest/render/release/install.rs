@@ -20,6 +20,8 @@ const AT_ONCE: usize = 8;
 pub(crate) struct Releases {
     /// The build errors of the set, if it is from a repaired copy.
     pub(crate) repaired: Vec<crate::manifest::BuildRepair>,
+    /// Whether a kustomization built some of the set.
+    pub(crate) is_kustomized: bool,
     pub(super) installed: Vec<Installed>,
     /// The releases and other things that may be a Redis and cannot run.
     pub(crate) untested: Vec<Untested>,

@@ -66,7 +66,8 @@ pub(crate) fn records(stage: &Stage) -> Vec<Assumption> {
         all.push(Assumption::new(Kind::RepairedCopy, Effect::Helps, "manifests", "a repaired copy of the manifests ran"));
     }
     if let Some((namespace, place)) = stage.set.as_ref().and_then(|set| set.inferred_namespace()) {
-        let text = format!("the objects name no namespace, and ran in {namespace}, as the host name at {place} suggests");
+        let of_host = || format!("the objects name no namespace, and ran in {namespace}, as the host name at {place} suggests");
+        let text = stage.set.as_ref().and_then(|set| set.unstated_namespace()).unwrap_or_else(of_host);
         all.push(Assumption::new(Kind::Invented, Effect::Helps, format!("the namespace {namespace}"), text));
     }
     all.extend_from_slice(&stage.assumed.records);
