@@ -129,6 +129,9 @@ pub(crate) fn end_of(log: &str) -> Vec<String> {
     let error = lines.iter().rposition(|line| Logged::ConfigError.is_in(line));
     let error = error.or_else(|| lines.iter().rposition(|line| Logged::UnknownSetting.is_in(line)));
     let last = lines.len().saturating_sub(LOG_LINES);
+    // Node names a missing module above its stack trace.
+    let lacks_module = lines[last..].iter().any(|line| line.contains("MODULE_NOT_FOUND"));
+    let error = error.or_else(|| lines.iter().rposition(|line| lacks_module && line.contains(": Cannot find ")));
     lines[error.unwrap_or(last)..].iter().take(LOG_LINES).map(|line| (*line).to_owned()).collect()
 }
 

@@ -68,7 +68,12 @@ impl<'a> StandIn<'a> {
 
     /// A library of Python or Node that the image would bring.
     fn lacks_library(self, log: &[String]) -> Option<Lack> {
-        let line = log.iter().find(|line| ["ModuleNotFoundError", "MODULE_NOT_FOUND"].iter().any(|error| line.contains(error)))?;
+        let errors = ["ModuleNotFoundError", "Error: Cannot find module", "MODULE_NOT_FOUND"];
+        let line = log.iter().find(|line| errors.iter().any(|error| line.contains(error)))?;
+        if line.contains("'/usr/local/bin/") {
+            let remedy = "In a script, `$0` is a link in /usr/local/bin. Its own folder is `$(dirname \"$(readlink -f \"$0\")\")`.";
+            return Some(Lack { remedy: remedy.to_owned(), ..self.lack("a file", line) });
+        }
         let remedy = "Put the libraries into the folder of the program, and start it from its virtual environment if it has one.";
         Some(Lack { remedy: remedy.to_owned(), ..self.lack("a library", line) })
     }
@@ -219,6 +224,19 @@ mod tests {
     ) {
         let log: Vec<String> = names.iter().map(|name| format!(">>> '{name} 1'")).chain([error.to_owned()]).collect();
         assert_eq!(StandIn { image, is_other_version }.lacks_to_start("", &log).is_some(), expected);
+    }
+
+    #[rstest::rstest]
+    #[case("express", "Put the libraries")]
+    #[case("/usr/local/bin/src/index.js", "readlink -f")]
+    fn a_missing_module_of_node_is_named(#[case] module: &str, #[case] remedy: &str) {
+        let error = format!("Error: Cannot find module '{module}'");
+        let trace = "    at Module._load (node:internal/modules/cjs/loader:1038:27)\n".repeat(20);
+        let log = format!("{error}\n{trace}  code: 'MODULE_NOT_FOUND',\n  requireStack: []\n}}\n\nNode.js v20.20.2\n");
+        let stand_in = StandIn { image: "shop:1", is_other_version: false };
+        let lack = stand_in.lacks_to_start("", &crate::rules::crash::end_of(&log)).expect("a lack");
+        assert_eq!(lack.line, error);
+        assert!(lack.remedy.contains(remedy), "{}", lack.remedy);
     }
 
     #[test]
