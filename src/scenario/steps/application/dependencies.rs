@@ -1,15 +1,17 @@
-//! Looks behind the failure of an application for a workload that it needs and that does not run, such as its database.
+//! Looks behind the failure of an application: for a workload that it needs and that does not run, and for a Redis that lost its keys.
 
 use crate::{
     base::assumption::{Assumption, Kind},
     manifest::{ManifestSet, Object, Workload, json::every_text, roles::has_words},
+    plan::spec::Property,
     scenario::steps::{
-        Failure, Step, World, needs_applications,
+        Circumstance, Failure, Step, World, needs_applications,
         stage::{
             live::{is_terminating, pods_of},
             obstacles::missing_image,
             services::services,
         },
+        survival::diagnose::causes_of_lost_keys,
     },
     survival::fault::key_of,
     targets::{Obstacle, status::ContainerStatus},
@@ -26,9 +28,25 @@ pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Fail
     }
     match failed_dependency(world, &failure).await {
         Ok(Some(cause)) => cause.followed_by(&failure),
-        Ok(None) => failure,
+        Ok(None) => Box::pin(with_lost_keys(world, failure)).await,
         Err(error) => {
             world.evidence().timeline("dependencies", json!({ "error": error.to_string() }));
+            failure
+        }
+    }
+}
+
+/// Adds why Redis lost its keys, unless the failure is about something else than data.
+async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
+    let step = world.stage.case.scenario.steps.get(world.step);
+    let ignores_data = step.is_some_and(|step| Property::InjectsFault.is_of(step) || Property::IgnoresData.is_of(step));
+    if ignores_data || failure.cause().is_some() || failure.is_due_to(Circumstance::Late) {
+        return failure;
+    }
+    match causes_of_lost_keys(world).await {
+        Ok(findings) => failure.with_findings(findings),
+        Err(error) => {
+            world.evidence().timeline("lost-keys", json!({ "error": error.to_string() }));
             failure
         }
     }

@@ -9,9 +9,10 @@ use crate::{
     survival::{
         Severity,
         check::{STALLED, check},
-        observation::{Observation, Settling, WriteOutcome},
+        observation::{Observation, ReadBack, Settling, WriteOutcome},
         result::{Symptom, SymptomKind},
         run::{Plan, Run},
+        view::View,
     },
     verdicts::finding::Finding,
 };
@@ -92,6 +93,43 @@ pub(in crate::scenario::steps) async fn lost(world: &mut World, run: &Run, seen:
     failure.pointing_to(procedure.or_else(|| world.stage.place_of_data()))
 }
 
+/// Why Redis lost keys that an application wrote. Empty unless it restarted with fewer keys, and its storage could not keep them.
+pub(in crate::scenario::steps) async fn causes_of_lost_keys(world: &World) -> Step<Vec<Finding>> {
+    let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
+    let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults() && !allows_loss) else { return Ok(Vec::new()) };
+    let view = run.poll().await?;
+    let Some(read_back) = lost_keys(&run.observation.borrow(), &view) else { return Ok(Vec::new()) };
+    run.collect_evidence().await?;
+
+    // The rules get a copy: the run's own writes were not read back.
+    let mut observation = run.observation.borrow().clone();
+    let symptom = Symptom { kind: SymptomKind::Lost { shard: 0 }, severity: Severity::Error, text: read_back.summary.clone() };
+    observation.shards[0].read_back = Some(read_back);
+    observation.after = Some(Settling { view, ..Settling::default() });
+    let mut findings = world.diagnose(&run.plan, &observation, &[symptom]).await.findings;
+    findings.retain(|finding| finding.severity == Severity::Error && rules::category(&finding.id).is_loss());
+    Ok(findings)
+}
+
+/// The keys that a single Redis had before a fault, and that its next process lacked.
+fn lost_keys(observation: &Observation, now: &View) -> Option<ReadBack> {
+    if observation.shards.len() != 1 || observation.before.view.replicas().next().is_some() {
+        return None;
+    }
+    let (master, _) = now.masters().next()?;
+    for fault in &observation.faults {
+        let Some((old, had)) = observation.view_before(fault).and_then(|view| view.masters().next()) else { continue };
+        // An application may have written again since the restart.
+        let mut later = observation.views.iter().filter(|view| view.at_ms >= fault.at_ms).chain([now]).flat_map(View::masters);
+        let restarted = later.find(|(new, _)| new.run_id.is_some() && new.run_id != old.run_id);
+        if let Some((_, has)) = restarted.filter(|(_, has)| has.keys < had.keys) {
+            let summary = format!("the number of keys fell from {} to {} when Redis restarted", had.keys, has.keys);
+            return Some(ReadBack { pod: master.pod.clone(), lost: usize::try_from(had.keys - has.keys).unwrap_or(usize::MAX), summary });
+        }
+    }
+    None
+}
+
 /// The failure for replicas that do not catch up.
 pub(in crate::scenario::steps) async fn not_in_sync(world: &mut World, run: &Run, failure: Failure) -> Failure {
     let symptoms = run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 });
@@ -141,4 +179,34 @@ async fn try_findings(world: &mut World, run: &Run, failure: Failure, mut sympto
     }
     findings.retain(|finding| finding.severity == Severity::Error && !rules::is_unexplained(finding));
     Ok(failure.with_findings(findings))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::survival::{
+        observation::{Fault, Shard},
+        view::{Member, Redis, State},
+    };
+
+    fn view(at_ms: u64, (run_id, keys): (&str, u64)) -> View {
+        let state = State::Redis(Redis { keys, ..Redis::default() });
+        View { at_ms, members: vec![Member { run_id: Some(run_id.into()), state, ..Member::default() }] }
+    }
+
+    #[rstest::rstest]
+    #[case::empty(("new", 0), ("new", 0), Some(2))]
+    #[case::written_again(("new", 0), ("new", 5), Some(2))]
+    #[case::kept(("new", 2), ("new", 2), None)]
+    #[case::deleted_later(("new", 2), ("new", 0), None)]
+    #[case::no_restart(("old", 0), ("old", 0), None)]
+    fn only_a_restart_with_fewer_keys_is_a_loss(#[case] first: (&str, u64), #[case] now: (&str, u64), #[case] lost: Option<usize>) {
+        let observation = Observation {
+            views: vec![view(1, ("old", 2)), view(3, first)],
+            faults: vec![Fault { at_ms: 2, ..Fault::default() }],
+            shards: vec![Shard::default()],
+            ..Observation::default()
+        };
+        assert_eq!(lost_keys(&observation, &view(4, now)).map(|read| read.lost), lost);
+    }
 }
