@@ -288,3 +288,14 @@ async fn two_masters_are_reported_without_a_lost_write(#[case] setting: &str, #[
     let findings = diagnose(&facts, &observation, &[]).findings;
     assert_eq!(findings.iter().map(|finding| finding.id.as_str()).filter(|id| id.starts_with("split-brain")).collect::<Vec<_>>(), [id]);
 }
+
+#[tokio::test]
+async fn a_claim_on_a_host_path_leaves_its_data_on_the_old_node() {
+    let mut observation = recorded("control-single", "pod-deleted");
+    observation.shards[0].persistence.host_volume = Some("disk".into());
+    observation.shards[0].read_back.as_mut().expect("read back").lost = 1;
+    observation.after.as_mut().expect("an end").view.members[0].node = "another".into();
+    let found = findings("control-single", &observation).await;
+    let cause = found.iter().find(|finding| finding.id == "data-on-temporary-volume").expect("a cause");
+    assert!(cause.text.contains("hostPath of PersistentVolume disk"), "{}", cause.text);
+}

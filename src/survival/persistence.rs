@@ -32,6 +32,9 @@ pub(crate) struct Persistence {
     pub(crate) volume: Option<String>,
     /// What outlives the pod and holds the directory: `claim data-redis-0`, `hostPath /srv/redis`.
     pub(crate) source: Option<String>,
+    /// The `PersistentVolume` of the manifests that its claim has bound, if that is a hostPath without node affinity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) host_volume: Option<String>,
     /// The directory's path within its volume.
     pub(crate) within: String,
     /// A Compose service mounts the volume for its data elsewhere.
@@ -68,6 +71,7 @@ impl Persistence {
         });
         Self {
             source: claim.or_else(|| Some(format!("hostPath {}", volume?.host_path.as_ref()?.path))),
+            host_volume: None,
             within: within.unwrap_or_default(),
             volume: innermost.map(|mount| mount.name.clone()),
             has_misplaced_volume: mounts.iter().any(|mount| mount.name == MISPLACED_VOLUME),
@@ -76,6 +80,16 @@ impl Persistence {
             append_only: setting("appendonly") == "yes",
             snapshots: on_sigterm("save") || !setting("save").is_empty() && !on_sigterm("nosave"),
         }
+    }
+
+    /// The name of the claim that holds the directory.
+    pub(super) fn claim(&self) -> Option<&str> {
+        self.source.as_deref()?.strip_prefix("claim ")
+    }
+
+    /// Whether a pod on another node would find an empty directory.
+    pub(crate) fn is_on_host_path(&self) -> bool {
+        self.storage == Storage::HostPath || self.host_volume.is_some()
     }
 
     /// Why the data should survive the event; `None` if the manifests make no such promise.

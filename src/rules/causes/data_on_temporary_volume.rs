@@ -34,6 +34,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         .view()
         .redis()
         .any(|(member, _)| member.node != old.node && shard.read_back.as_ref().is_some_and(|read| read.pod == member.pod));
+    if let Some(name) = persistence.host_volume.as_deref().filter(|_| moved) {
+        return Some(left_on_node(context, &persistence.directory, name));
+    }
     let kind = match persistence.storage {
         Storage::HostPath if moved => "a directory of its node (hostPath)",
         Storage::Memory if replaced || destroys == Destroys::Memory => "an emptyDir in memory",
@@ -50,6 +53,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         return Some(explanation.at(place).fix(move_mount(&persistence.directory)).endangers_data());
     }
     Some(context.explain(why).at(volume.map(|(pointer, _)| workload.object.place_of(&pointer))).endangers_data())
+}
+
+/// For a claim that has bound the `PersistentVolume` of this name.
+fn left_on_node(context: &Context<'_>, directory: &str, name: &str) -> Explanation {
+    let why = format!("the data directory {directory} is a directory of its node (hostPath of PersistentVolume {name})");
+    let volume = context.facts.set.all.of_kind("PersistentVolume").find(|volume| volume.name() == name);
+    let fix = "Give the PersistentVolume a `nodeAffinity` for the node that has the data, or copy the data to a claim of a storage class.";
+    context.explain(why).at(volume.map(|volume| volume.place_of("/spec/hostPath"))).fix(fix).endangers_data()
 }
 
 fn move_mount(directory: &str) -> String {
@@ -84,6 +95,10 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, object) = (&facts.redis.server, facts.object().filter(|_| facts.pods() == 1)?);
     if object.is_of_compose() {
         return object.named_volume(&facts.redis.data.dir, facts.set.root);
+    }
+    // Only the cluster knows which node has the data of a claim.
+    if matches!(facts.redis.data.volume, Volume::Claim { .. } | Volume::Template { .. }) {
+        return None;
     }
     let name = object.str_at(&format!("{}/name", facts.redis.data.mount))?;
     let (pointer, _) = facts.workload(server)?.volume(name)?;

@@ -160,12 +160,16 @@ fn doubts(facts: &Facts<'_>, object: &Object, needs_last_save: bool) -> impl Ite
         (facts.value("lifecycle/postStart").is_some(), ALL, "a hook runs at its start"),
         (own.is_some_and(|script| may_change_data(facts, script)), ALL, "its start script may change its data"),
         (needs_last_save && may_skip_last_save(), STOPS, "it may not save when it stops"),
-        (matches!(data.volume, Volume::HostPath { .. }), NEW_POD, "it may move to another node"),
+        (may_be_on_host_path(facts), NEW_POD, "it may move to another node"),
         (facts.usage.restore.is_some(), NEW_POD, "a backup may replace its data"),
         (has_init, NEW_POD, "an init container mounts its data"),
         (has_own_names || !mount["subPathExpr"].is_null(), NEW_POD, "the next pod may read other files"),
     ];
     all.into_iter().filter(|(holds, ..)| *holds).map(|(_, events, why)| (events, why))
+}
+
+fn may_be_on_host_path(facts: &Facts<'_>) -> bool {
+    facts.workload(&facts.redis.server).is_some_and(|workload| facts.redis.data.may_be_on_host_path(facts.set, &workload))
 }
 
 /// Whether a container sees the data, and runs anything that is not known to leave it alone.
@@ -201,6 +205,7 @@ fn of_files(facts: &Facts<'_>, object: &Object) -> Option<Keeps> {
         Volume::EmptyDir { .. } => "an emptyDir".to_owned(),
         _ if is_compose => "a volume".to_owned(),
         Volume::Claim { name, object: None } if facts.set.all.lacks_by_stand_in(name) => "a claim".to_owned(),
+        Volume::Claim { name, .. } | Volume::Template { name } if may_be_on_host_path(facts) => format!("a hostPath behind claim {name}"),
         Volume::Claim { name, .. } | Volume::Template { name } => format!("claim {name}"),
         Volume::HostPath { .. } => "a hostPath".to_owned(),
         Volume::Other { kind } => format!("a volume of kind {kind}"),

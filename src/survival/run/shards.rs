@@ -6,6 +6,7 @@ use crate::{
         redact::names::{CREDENTIALS, holds},
         wait::Poll,
     },
+    manifest::{Object, ObjectKey},
     survival::{
         Error, Result,
         observation::{ReadBack, Shard},
@@ -129,12 +130,29 @@ impl Run {
             config.extend(TIMING.iter().filter_map(|name| Some(((*name).to_owned(), self.declared(master, name)?))));
         }
         let setting = |name: &str| config.get(name).cloned().or_else(|| self.declared(master, name)).unwrap_or_default();
-        let persistence = Persistence::of(&self.deployment.pod(master).typed.spec.clone().unwrap_or_default(), &master.container, setting);
+        let pod = self.deployment.pod(master).typed.spec.clone().unwrap_or_default();
+        let mut persistence = Persistence::of(&pod, &master.container, setting);
+        if let Some(claim) = persistence.claim().map(str::to_owned) {
+            persistence.host_volume = Box::pin(self.host_volume(master, claim)).await?;
+        }
         let info = client.command(&endpoint, &["INFO", "server"]).await?.text();
         let field = |name| replies::field(info.as_ref()?, name).map(str::to_owned);
         let version = field("valkey_version").map(|version| format!("Valkey {version}"));
         let version = version.or_else(|| field("redis_version").map(|version| format!("Redis {version}")));
         Ok(Shard { pod: master.pod.clone(), persistence, config, config_file: field("config_file"), version, ..Shard::default() })
+    }
+
+    /// The volume that a claim of the member has bound, if the manifests make it a hostPath without node affinity.
+    async fn host_volume(&self, member: &Member, claim: String) -> Result<Option<String>> {
+        let volumes: Vec<&str> = self.plan.set.objects.iter().filter(|object| object.is_unpinned_host_path()).map(Object::name).collect();
+        if volumes.is_empty() {
+            return Ok(None);
+        }
+
+        let key =
+            ObjectKey { kind: "PersistentVolumeClaim".to_owned(), namespace: self.deployment.container(member).namespace, name: claim };
+        let live = self.deployment.target.get(&key).await?.unwrap_or_default();
+        Ok(live["spec"]["volumeName"].as_str().filter(|name| volumes.contains(name)).map(str::to_owned))
     }
 
     /// The data directory of any Redis, if a volume holds it.

@@ -1,7 +1,10 @@
 //! Where Redis keeps its data: the effective directory, and the volume behind it.
 
-use crate::manifest::{Container, Index, ObjectKey, Place, json};
+use crate::manifest::{Container, Index, Object, ObjectKey, Place, Workload, json};
 use serde_json::Value;
+
+/// The default storage classes of kind, minikube, k3s, Docker Desktop and AKS.
+const USUAL_DEFAULT_CLASSES: [&str; 4] = ["standard", "local-path", "hostpath", "default"];
 
 /// What a directory of a container is kept on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,6 +151,46 @@ impl Container<'_> {
     }
 }
 
+impl Object {
+    /// Whether it is a `PersistentVolume` that is another directory on each node, and keeps no pod on one of them.
+    pub(crate) fn is_unpinned_host_path(&self) -> bool {
+        self.kind() == "PersistentVolume" && self.at("/spec/hostPath/path").is_some() && self.at("/spec/nodeAffinity/required").is_none()
+    }
+}
+
+impl Data {
+    /// Whether it is on a hostPath of the pod, or on a claim that may bind one without node affinity.
+    pub(crate) fn may_be_on_host_path(&self, set: &Index<'_>, workload: &Workload<'_>) -> bool {
+        let claim = match &self.volume {
+            Volume::HostPath { .. } => return true,
+            Volume::Claim { name, object: Some(key) } => set.get(key).map(|claim| (&claim.json, name.clone())),
+            Volume::Template { name } => {
+                workload.claim_template(name).map(|(_, template)| (template, format!("{name}-{}-0", workload.object.name())))
+            }
+            _ => None,
+        };
+        let Some((claim, name)) = claim else { return false };
+        set.all.of_kind("PersistentVolume").any(|volume| volume.is_unpinned_host_path() && may_bind(claim, &name, volume))
+    }
+}
+
+/// A claim without a class gets the cluster's default, which the files do not show.
+fn may_bind(claim: &Value, name: &str, volume: &Object) -> bool {
+    let named = json::text(claim, "/spec/volumeName");
+    if !named.is_empty() {
+        return named == volume.name();
+    }
+    if let Some(reserved) = volume.str_at("/spec/claimRef/name") {
+        return reserved == name;
+    }
+
+    let offered = json::text(&volume.json, "/spec/storageClassName");
+    match claim["spec"]["storageClassName"].as_str() {
+        Some(class) => class == offered,
+        None => offered.is_empty() || USUAL_DEFAULT_CLASSES.contains(&offered),
+    }
+}
+
 /// The existing volume that a claim of this name gets; `None` if a provisioner makes an empty one.
 fn prepared_volume(set: &Index<'_>, claim: &Value, name: &str) -> Option<String> {
     let named = json::text(claim, "/spec/volumeName");
@@ -205,6 +248,29 @@ mod tests {
         let container = set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
         assert_eq!(container.outside_volume(&index, "/conf/a.conf").as_deref(), expected);
         assert_eq!(container.outside_volume(&index, "/etc/a.conf"), None);
+    }
+
+    #[rstest]
+    #[case::by_class("storageClassName: manual", "storageClassName: manual", true)]
+    #[case::by_name("storageClassName: manual", "volumeName: disk", true)]
+    #[case::reserved("storageClassName: manual, claimRef: {name: c}", "", true)]
+    #[case::by_the_default_class("storageClassName: standard", "", true)]
+    #[case::of_no_default_class("storageClassName: manual", "", false)]
+    #[case::of_another_class("storageClassName: manual", "storageClassName: gp3", false)]
+    #[case::of_another_claim("claimRef: {name: other}", "", false)]
+    #[case::pinned("nodeAffinity: {required: {nodeSelectorTerms: []}}", "volumeName: disk", false)]
+    fn a_claim_may_bind_a_host_path(#[case] volume: &str, #[case] claim: &str, #[case] expected: bool) {
+        let yaml = "
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {hostPath: {path: /srv}, VOLUME}}
+---
+{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c}, spec: {CLAIM}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: a, volumeMounts: [{name: v, mountPath: /data}]}],
+ volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]}}";
+        let set = ManifestSet::parse(&yaml.replace("VOLUME", volume).replace("CLAIM", claim), "a.yaml").expect("manifests");
+        let index = Index::of(&set);
+        let container = set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
+        assert_eq!(behind(&index, &container, "/data".into()).may_be_on_host_path(&index, &container.workload), expected);
     }
 
     #[rstest]

@@ -320,6 +320,8 @@ fn only_a_question_at_the_start_rules_out_a_second_master(#[case] line: &str, #[
 const EMPTY_DIR: &str = "volume: {emptyDir: {}, persistentVolumeClaim: null}";
 const SNAPSHOTS: &str = "redis.conf: appendonly no";
 const SENTINELS: &str = "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2";
+const HOST_VOLUME: &str = "more: [{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {storageClassName: standard, \
+    capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /kv}}}]";
 const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: null}";
 
 #[rstest::rstest]
@@ -331,6 +333,7 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
 #[case("redis.conf: |\n  appendonly no\n  shutdown-on-sigterm nosave", "keeps its last snapshot at a container restart, a kill and")]
 #[case("kind: Deployment", "keeps all at a container restart and a kill (append-only file on claim data), unknown at a rollout (see pods-")]
 #[case("volume: {hostPath: {path: /kv}, persistentVolumeClaim: null}", "unknown at a rollout (it may move to another node)")]
+#[case(HOST_VOLUME, "(append-only file on a hostPath behind claim data), unknown at a rollout (it may move to another node)")]
 #[case("redis.conf: include /other.conf", "what it keeps is unknown (the files do not show")]
 #[case("redis.conf: apendfsync always", "what it keeps is unknown (see misspelt-setting)")]
 #[case("redis.conf: replicaof other 6379", "what it keeps is unknown (it copies its master)")]

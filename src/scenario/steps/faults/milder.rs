@@ -7,14 +7,15 @@ use super::{
 };
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
-    manifest::ObjectKey,
+    manifest::{Object, ObjectKey, Workload},
     plan::spec::Property,
     scenario::steps::{Failure, Step, World},
     survival::{
         Event,
-        observation::Shard,
+        observation::{Observation, Shard},
         persistence::{Persistence, Storage},
         run::Run,
+        view::Member,
     },
 };
 use cucumber::gherkin::StepType;
@@ -28,6 +29,7 @@ pub(in crate::scenario::steps) fn qualify(world: &mut World, phrase: &str, reaso
 /// For a scenario whose steps have passed.
 pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     Box::pin(retried::qualify_pass(world)).await?;
+    qualify_same_node(world)?;
     if world.stage.case.tagged_event().is_some() {
         return Ok(());
     }
@@ -57,6 +59,41 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
         qualify(world, "without a power cut", reason);
     }
     Ok(())
+}
+
+/// Says so if a new pod found the data only because the scheduler chose the node of the old one.
+fn qualify_same_node(world: &mut World) -> Step {
+    let Some(run) = world.engine.run.clone() else { return Ok(()) };
+    let masters = run.shard_masters();
+    let observation = run.observation.borrow();
+    if !observation.shards.iter().zip(&masters).any(|(shard, master)| found_data_on_node(&observation, shard, master)) {
+        return Ok(());
+    }
+
+    let written = world.stage.written()?;
+    if !written.get(&run.plan.redis.server.id.workload).is_some_and(is_pinned_to_node) {
+        let reason = "the pod stays on its node; on another node it would start without the data, which is on a hostPath";
+        qualify(world, "assuming that the pod stays on its node", reason);
+    }
+    Ok(())
+}
+
+/// Whether `master` is a new pod on the old one's node, with no other source for its data than a hostPath.
+fn found_data_on_node(observation: &Observation, shard: &Shard, master: &Member) -> bool {
+    let (before, persistence) = (&observation.before.view, &shard.persistence);
+    let is_stored = persistence.is_on_host_path() && (persistence.append_only || persistence.snapshots);
+    let is_kept = shard.read_back.as_ref().is_none_or(|read| read.lost == 0);
+    let has_stayed = before.redis().any(|(old, _)| old.pod == shard.pod && old.uid != master.uid && old.node == master.node);
+    is_stored && is_kept && has_stayed && before.replicas().next().is_none()
+}
+
+fn is_pinned_to_node(object: &Object) -> bool {
+    let Some(workload) = Workload::of(object) else { return false };
+    let field = |name: &str| object.at(&format!("{}/{name}", workload.pod_spec())).filter(|value| !value.is_null());
+    let selectors = ["nodeSelector", "affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution"];
+    let terms: String = selectors.into_iter().filter_map(field).map(ToString::to_string).collect();
+    let names_node = field("nodeName").is_some() || terms.contains("kubernetes.io/hostname") || terms.contains("metadata.name");
+    names_node || object.kind() == "DaemonSet" || object.is_of_compose()
 }
 
 /// Names the workloads whose old pods outlived an operation that may have been meant to replace them.
@@ -149,4 +186,45 @@ pub(super) fn qualify_restart_without_policy(world: &mut World, run: &Run) -> St
         qualify(world, "restarted by the test", "Docker leaves this Redis stopped; set `restart: unless-stopped`");
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::ManifestSet;
+    use rstest::rstest;
+
+    #[rstest]
+    #[case::of_the_pod(Storage::HostPath, None, true, true)]
+    #[case::behind_a_claim(Storage::Claim, Some("disk"), true, true)]
+    #[case::another_claim(Storage::Claim, None, true, false)]
+    #[case::the_same_pod(Storage::HostPath, None, false, false)]
+    fn a_new_pod_finds_a_host_path_by_chance(
+        #[case] storage: Storage,
+        #[case] host_volume: Option<&str>,
+        #[case] is_new: bool,
+        #[case] expected: bool,
+    ) {
+        let json = std::fs::read("fixtures/survival/observations/control-single.pod-deleted.json").expect("recorded");
+        let observation: Observation = serde_json::from_slice(&json).expect("an observation");
+        let mut shard = observation.shards[0].clone();
+        shard.persistence.storage = storage;
+        shard.persistence.host_volume = host_volume.map(str::to_owned);
+        let mut master = observation.before.view.members[0].clone();
+        if is_new {
+            master.uid = "new".into();
+        }
+        assert_eq!(found_data_on_node(&observation, &shard, &master), expected);
+    }
+
+    #[rstest]
+    #[case("", false)]
+    #[case("nodeSelector: {kubernetes.io/os: linux}", false)]
+    #[case("nodeSelector: {kubernetes.io/hostname: a}", true)]
+    #[case("nodeName: a", true)]
+    fn only_the_name_of_a_node_pins_a_pod(#[case] field: &str, #[case] expected: bool) {
+        let yaml = "{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{name: a}], FIELD}}";
+        let set = ManifestSet::parse(&yaml.replace("FIELD", field), "a.yaml").expect("manifests");
+        assert_eq!(is_pinned_to_node(&set.objects[0]), expected);
+    }
 }
