@@ -325,6 +325,9 @@ spec:
         push(&["dd".into()]),
         "a:\n  {{- if .Values.b }}\n  - {{ .Values.b }}x\n  {{- end }}\n  - cc\n  - dd\n"
     )]
+    #[case::behind_an_unindented_quote("a:\n  b: 'ä\nc: 1'\nd: 1\n", set(4, 1, &[], json!(2)), "a:\n  b: 'ä\nc: 1'\nd: 2\n")]
+    #[case::beside_an_unindented_quote("a:\n  b: 'x\ny'\n", set(1, 1, &["c"], json!(2)), "a:\n  b: 'x\ny'\n  c: 2\n")]
+    #[case::an_unindented_quote("a: 'x\ny'\nb: 1\n", set(1, 1, &[], json!(2)), "a: 2\nb: 1\n")]
     #[case::an_anchor_without_alias("a: &x\n  b: 1\n", set(2, 3, &[], json!(2)), "a: &x\n  b: 2\n")]
     #[case::beside_a_merge("a: &x {b: 1}\nc:\n  <<: *x\n", set(2, 1, &["b"], json!(2)), "a: &x {b: 1}\nc:\n  <<: *x\n  b: 2\n")]
     fn an_edit_has_the_style_around_it(#[case] text: &str, #[case] edit: Edit, #[case] expected: &str) {

@@ -1,6 +1,9 @@
 //! Finds the values of a YAML file or a Helm template in its text.
 
-use crate::manifest::{Place, object::tree::Mark};
+use crate::manifest::{
+    Place,
+    object::{tree::Mark, yaml::quotes::Blanked},
+};
 use granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
 use std::{collections::BTreeMap, ops::Range};
 
@@ -28,7 +31,8 @@ pub(super) struct Syntax {
 
 impl Syntax {
     pub(super) fn of(text: &str) -> Self {
-        Self::parse(&without_actions(text)).or_else(|| Self::parse(text)).unwrap_or_default()
+        let parse = |text: &str| Self::parse(text).or_else(|| Self::parse(&Blanked::of(text)?.text));
+        parse(&without_actions(text)).or_else(|| parse(text)).unwrap_or_default()
     }
 
     fn parse(text: &str) -> Option<Self> {

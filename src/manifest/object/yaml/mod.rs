@@ -2,6 +2,8 @@
 //!
 //! Why events and not serde: `docs/decisions/0001-yaml.md`.
 
+pub(super) mod quotes;
+
 use super::{
     error::TEMPLATE,
     guard::{Cost, Guard},
@@ -12,6 +14,7 @@ use super::{
 };
 use crate::manifest::{Object, Place};
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag};
+use quotes::Blanked;
 use serde_json::Value;
 use std::{
     borrow::Cow,
@@ -86,6 +89,14 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, Ya
     // Tabs are white space in JSON but may not indent YAML; inside JSON's strings they are not allowed anyway.
     let untabbed = (text.trim_start().starts_with('{') && text.contains('\t')).then(|| text.replace('\t', " "));
     let text = untabbed.as_deref().unwrap_or(text);
+    compose_with(dialect, text, &BTreeMap::new(), file).or_else(|error| {
+        let blanked = Blanked::of(text).ok_or(error)?;
+        compose_with(dialect, &blanked.text, &blanked.values, file)
+    })
+}
+
+/// `blanked` has the values that were taken out of the text, by their offset.
+fn compose_with(dialect: Dialect, text: &str, blanked: &BTreeMap<usize, String>, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
     let mut options = granit_parser::Options::default();
     options.set_emit_comments(false);
     let mut composer = Composer {
@@ -117,6 +128,11 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, Ya
                         documents.push(Object { json, places: places.into_iter().collect(), place });
                     }
                 }
+            }
+            Event::Scalar(written, style @ (ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted), anchor, tag) => {
+                let value = span.start.byte_offset().and_then(|offset| blanked.get(&offset));
+                let value = value.map_or(written, |value| Cow::Owned(value.clone()));
+                composer.take(Event::Scalar(value, style, anchor, tag), &span)?;
             }
             event => composer.take(event, &span)?,
         }
@@ -154,6 +170,9 @@ struct Composer<'t> {
 impl<'t> Composer<'t> {
     /// The parser's error, placed where the reader must look.
     fn refused(&self, error: &ScanError) -> YamlError {
+        if let Some(quote) = quotes::opening(self.text, error) {
+            return self.fails(Mark::of(&quote), "this quote is not closed, or the quoted text is invalid");
+        }
         let mark = Mark::of(error.marker());
         let words = match error.kind() {
             ErrorKind::TabNotAllowed

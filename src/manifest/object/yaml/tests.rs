@@ -148,6 +148,28 @@ fn a_tab_in_the_indentation_is_named_with_its_line() {
     }
 }
 
+#[test]
+fn quotes_and_brackets_need_no_indentation_as_in_kubectl() {
+    let document = one("m:\n  a: 'x''\ny\n\n z' # it's\n  b: \"p\\\"\nq\"\n  c: [\n1,\n\"u\nv\"\n]\n  d: |\n    'e\n  f: 1\n");
+    assert_eq!(document.json["m"], json!({"a": "x' y\nz", "b": "p\" q", "c": [1, "u v"], "d": "'e\n", "f": 1}));
+    assert_eq!(at(&document, "/m/f"), "a.yaml:15:3");
+}
+
+#[test]
+fn an_unclosed_quote_is_named_where_it_opens() {
+    for rest in ["", "d: 1\n", "d: \"e\"\n", "d: 1\n---\ne\"\n"] {
+        let error = read_all(&format!("a: 'x\ny'\nb: \"c\n{rest}")).unwrap_err();
+        assert_eq!(error.place.to_string(), "a.yaml:3:4", "{rest:?}: {}", error.words);
+        assert!(error.words.contains("not closed"), "{rest:?}: {}", error.words);
+    }
+}
+
+#[test]
+fn many_unindented_quotes_are_read_in_linear_time() {
+    let document = one(&format!("a:\n{}", "- 'x\ny'\n".repeat(20_000)));
+    assert_eq!(document.json["a"][19_999], "x y");
+}
+
 fn any_value() -> impl Strategy<Value = Value> {
     const TEXTS: &[&str] =
         &["", "yes", "0400", "a: b", "- c", "*d", "{{ e }}", "#f", "g\nh\n", "\u{e9}\u{1f600}", "~", "\"i\\", "j/~k", "<<", "\tl"];
@@ -162,6 +184,7 @@ fn any_value() -> impl Strategy<Value = Value> {
     })
 }
 
+const QUOTED_LINES: &[&str] = &["", "y", "k: v", "- z", "# c", "]", "''", "\\\\", "\u{e9} ", "|"];
 const INTACT: &str = "a: &x\n- {b: 'c', \"d\": [1, ~]}\n- e: |2-\n    f\n  g: !!str 7\n---\n<<: *x\n? h\n: >\n i\n# j\n...\n";
 const PIECES: &[&str] =
     &["\t", "\n", " ", "- ", ": ", "{", "}", "[", "]", "*x", "&x ", "\"", "'", "|", "<<: ", "!!int ", "---\n", "%", "\r", "\u{feff}"];
@@ -176,6 +199,29 @@ proptest! {
         prop_assert_eq!(&document.json, &value);
         for (pointer, place) in &document.places {
             prop_assert!(value.pointer(pointer).is_some() && place.line > 1, "{pointer} at {place}");
+        }
+    }
+
+    #[test]
+    fn the_indentation_of_a_quoted_line_changes_nothing(
+        entries in vec((select(&["'", "\""][..]), vec((0..6usize, select(QUOTED_LINES)), 1..4)), 1..4),
+        line_end in select(&["\n", "\r\n"][..]),
+    ) {
+        let written = |least: usize| {
+            let mut text = String::from("a:\n");
+            for &(quote, ref lines) in &entries {
+                text.extend(["  - b: ", quote, "x"]);
+                for &(indent, line) in lines {
+                    text.extend(["\n", " ".repeat(least + indent).as_str(), line]);
+                }
+                text.extend([quote, " # it's\n    c: |\n      'd\n"]);
+            }
+            one(&text.replace('\n', line_end))
+        };
+        let (loose, strict) = (written(0), written(5));
+        prop_assert_eq!(&loose.json, &strict.json);
+        for (pointer, place) in &strict.places {
+            prop_assert_eq!(at(&loose, pointer), place.to_string());
         }
     }
 
