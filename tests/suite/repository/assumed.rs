@@ -219,6 +219,23 @@ fn what_a_stand_in_lacks_to_start_is_a_record() {
     repository.run("verify . --event pod-deleted --format json").is(4, &["\"the stand-in for redis:7.0 lacks a module\"", "\"hinders\""]);
 }
 
+#[rstest]
+#[case::redis_runs("", PING, 0, "")]
+#[case::the_kernel(
+    "",
+    "When the command \"ls /proc/sys/net\" is run in the master\nThen the answer contains \"core\"",
+    4,
+    "the init container tune"
+)]
+#[case::another_command("; touch /a", PING, 4, "no container here has rights over the machine")]
+fn an_init_container_that_tunes_the_kernel_is_left_out(#[case] more: &str, #[case] steps: &str, #[case] code: i32, #[case] text: &str) {
+    let pod = format!(
+        "apiVersion: v1\nkind: Pod\nmetadata: {{name: redis}}\nspec:\n  containers: [{{name: redis, image: 'redis:7'}}]\n  initContainers:
+  - {{name: tune, image: busybox, securityContext: {{privileged: true}}, command: [sh, -c, 'sysctl -w net.core.somaxconn=1024{more}']}}\n"
+    );
+    verify(&pod, &format!("Given Redis runs\n{steps}"), "").is(code, &[text]);
+}
+
 #[test]
 fn a_privileged_sidecar_is_named() {
     let pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: redis}\nspec:\n  containers:

@@ -8,7 +8,7 @@ use super::{
     kinds::{self, Handling},
     life,
     store::Refusal,
-    users,
+    tuning, users,
 };
 use crate::{
     base::{
@@ -91,10 +91,15 @@ fn judge(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Appli
 }
 
 fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Applied) -> Result<(), Unsupported> {
-    let Some(spec) = fields::pod_spec(text(&object.json, "/kind")).and_then(|pointer| object.json.pointer(pointer)) else { return Ok(()) };
+    let Some(pointer) = fields::pod_spec(text(&object.json, "/kind")) else { return Ok(()) };
+    let Some(spec) = object.json.pointer(pointer) else { return Ok(()) };
     let programs = cluster.programs().clone();
-    let runs = |container: &Value| programs.image(text(container, "/image")).is_ok();
-    let records = fields::classify(object, &runs)?;
+    let runs = |container: &Value| !tuning::is_left_out(spec, container) && programs.image(text(container, "/image")).is_ok();
+    let mut records = fields::classify(object, &runs)?;
+    for record in tuning::records(object, pointer) {
+        applied.remarks.push(record.text.clone());
+        records.push(record);
+    }
     if list(spec, "/containers").iter().any(|container| mentions_redis(&ImageRef::parse(text(container, "/image")).repository)) {
         applied.assumed.extend(records);
     } else {
@@ -105,6 +110,9 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
         return Err(fields::unsupported("replicas", &reason, &object.place_of("/spec/replicas")));
     }
     for container in ["/containers", "/initContainers"].into_iter().flat_map(|field| list(spec, field)) {
+        if tuning::is_left_out(spec, container) {
+            continue;
+        }
         let image = text(container, "/image");
         match programs.image(image) {
             Ok(found) => {

@@ -29,6 +29,7 @@ mod random;
 mod store;
 mod taint;
 mod tasks;
+mod tuning;
 mod users;
 mod verbs;
 

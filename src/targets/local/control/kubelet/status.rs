@@ -57,6 +57,13 @@ impl Container {
         Self { state, last: None, restarts: 0, ready: false, started: false, id: String::new() }
     }
 
+    /// An init container that counts as done without a start.
+    pub(super) fn completed() -> Self {
+        let (started_at, finished_at) = (clock::now(), clock::now());
+        let ended = Ended { code: 0, reason: "Completed".to_owned(), started_at, finished_at, id: String::new(), message: String::new() };
+        Self { state: State::Terminated(ended), last: None, restarts: 0, ready: true, started: false, id: String::new() }
+    }
+
     /// Takes over what the API says of a container that ran before its node lost power.
     pub(super) fn restore(&mut self, pod: &Value, name: &str) {
         let statuses = list(pod, "/status/containerStatuses").iter().chain(list(pod, "/status/initContainerStatuses"));

@@ -11,7 +11,7 @@ use super::{
         events::Level,
         json,
         json::{list, number, text},
-        life, pods,
+        life, pods, tuning,
     },
     security, status,
     status::Report,
@@ -184,7 +184,9 @@ impl Worker {
         let mut sidecars: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
         let mut initialized = true;
         for spec in list(&self.pod, "/spec/initContainers") {
-            if status::is_sidecar(spec) {
+            if tuning::is_left_out(&self.pod["spec"], spec) {
+                self.report().containers.insert(text(spec, "/name").to_owned(), status::Container::completed());
+            } else if status::is_sidecar(spec) {
                 sidecars.push(self.container(spec, Role::Sidecar, sidecars_stop.clone()).boxed());
                 beside(&mut sidecars, self.is_started(text(spec, "/name"), &mut stop)).await;
             } else {
