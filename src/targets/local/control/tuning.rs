@@ -10,13 +10,26 @@ use crate::{
 use serde_json::Value;
 use std::path::{Component, Path};
 
+/// A longer pause would show in the recovery time of the pod.
+const MAX_SLEEP_SECONDS: f64 = 2.0;
+
 /// Whether this container of a pod's spec is one of them.
 pub(super) fn is_left_out(spec: &Value, container: &Value) -> bool {
     container["securityContext"]["privileged"] == true
         && container["restartPolicy"].is_null()
         && list(spec, "/initContainers").contains(container)
         && list(container, "/volumeDevices").is_empty()
+        && may_be_root(spec, container)
         && kernel_folders(spec, container).is_some_and(|folders| only_tunes(container, &folders))
+}
+
+/// Only root can set kernel parameters, also in a privileged container.
+fn may_be_root(spec: &Value, container: &Value) -> bool {
+    let in_force = |field: &str| match &container["securityContext"][field] {
+        Value::Null => spec["securityContext"][field].clone(),
+        own => own.clone(),
+    };
+    in_force("runAsNonRoot") != true && in_force("runAsUser").as_i64().unwrap_or(0) == 0
 }
 
 /// A record for each of them in the spec at this pointer.
@@ -32,14 +45,15 @@ pub(super) fn records(object: &Object, pointer: &str) -> Vec<Assumption> {
     records
 }
 
-/// The folders in which the container sees the kernel. `None` if it mounts anything else.
+/// The folders in which the container can write to the kernel. `None` if it mounts anything else.
 fn kernel_folders<'c>(spec: &Value, container: &'c Value) -> Option<Vec<&'c str>> {
     let mut folders = vec!["/sys", "/proc/sys"];
     for mount in list(container, "/volumeMounts") {
         let volume = list(spec, "/volumes").iter().find(|volume| volume["name"] == mount["name"])?;
         // A node here has only folders, so the pod would wait for a file for ever.
         let is_folder = matches!(text(volume, "/hostPath/type"), "" | "Directory" | "DirectoryOrCreate");
-        if !is_folder || !is_within(text(volume, "/hostPath/path"), &["/sys", "/proc"]) {
+        let is_of_kernel = is_folder && is_within(text(volume, "/hostPath/path"), &["/sys", "/proc"]);
+        if !is_of_kernel || mount["readOnly"] == true {
             return None;
         }
         folders.push(text(mount, "/mountPath"));
@@ -61,7 +75,9 @@ fn only_tunes(container: &Value, folders: &[&str]) -> bool {
         // The image decides what runs.
         _ if list(container, "/command").is_empty() => return false,
         [shell, "-c" | "-ec" | "-ce" | "-xc" | "-exc", script] if matches!(program(shell), "sh" | "ash" | "bash") => (*script).to_owned(),
-        _ => words.join(" "),
+        // Without a shell, `>` and `&&` are plain arguments.
+        [first, ..] if program(first) == "sysctl" => return sets_parameter(&words, folders),
+        _ => return false,
     };
     let lines: Vec<&str> = script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
     let script = lines.join("\n").replace("\\\n", " ").replace("&&", ";").replace("||", ";").replace('>', " > ").replace('|', " | ");
@@ -99,7 +115,8 @@ fn sets_parameter(words: &[&str], folders: &[&str]) -> bool {
 /// Commands that such scripts have beside their settings, and whose effect ends with the container.
 fn only_prepares(words: &[&str], folders: &[&str]) -> bool {
     match words {
-        [] | ["true"] | ["sleep" | "set", _] | ["install_packages", "procps"] | ["install_packages", "systemd", "procps"] => true,
+        [] | ["true"] | ["set", _] | ["install_packages", "procps"] | ["install_packages", "systemd", "procps"] => true,
+        ["sleep", seconds] => seconds.parse::<f64>().is_ok_and(|seconds| seconds <= MAX_SLEEP_SECONDS),
         ["mount", "-o", "remount,rw", path] | ["cat", path] => is_within(path, folders),
         ["echo", message @ ..] => !message.iter().any(|word| matches!(*word, ">" | "|")),
         _ => false,
@@ -127,6 +144,8 @@ mod tests {
     #[case("# a; b\ninstall_packages procps\nsysctl -w vm.overcommit_memory=1 || true\necho 'never'>/host-sys/kernel/mm/a\n", true)]
     #[case("echo 1 | tee /proc/sys/vm/overcommit_memory", true)]
     #[case("sleep 1", false)]
+    #[case("sysctl -w a=1; sleep infinity", false)]
+    #[case("sysctl -w a=1; sleep 3600", false)]
     #[case("sysctl -p", false)]
     #[case("sysctl -w a=1; iptables -F", false)]
     #[case("sysctl -w a=1 | sh", false)]
@@ -141,6 +160,9 @@ mod tests {
     #[rstest]
     #[case("command", json!(["sysctl", "-w", "a=1"]), true)]
     #[case("command", json!([]), false)]
+    #[case("command", json!(["sysctl -w a=1"]), false)]
+    #[case("command", json!(["sysctl", "-w", "a=1", "&&", "sysctl", "-w", "b=1"]), false)]
+    #[case("volumeMounts", json!([{ "name": "sys", "mountPath": "/sys", "readOnly": true }]), false)]
     #[case("restartPolicy", json!("Always"), false)]
     #[case("securityContext", json!({}), false)]
     #[case("volumeMounts", json!([{ "name": "data", "mountPath": "/data" }]), false)]
@@ -148,6 +170,19 @@ mod tests {
     fn the_container_may_hand_nothing_to_redis(#[case] field: &str, #[case] value: Value, #[case] expected: bool) {
         let mut spec = spec("sysctl -w a=1");
         spec["initContainers"][0][field] = value;
+        assert_eq!(is_left_out(&spec, &spec["initContainers"][0]), expected);
+    }
+
+    #[rstest]
+    #[case(json!({ "runAsUser": 999 }), json!({ "privileged": true }), false)]
+    #[case(json!({ "runAsUser": 999 }), json!({ "privileged": true, "runAsUser": 0 }), true)]
+    #[case(json!({}), json!({ "privileged": true, "runAsUser": 999 }), false)]
+    #[case(json!({ "runAsNonRoot": true }), json!({ "privileged": true, "runAsUser": 0 }), false)]
+    #[case(json!({ "runAsNonRoot": true }), json!({ "privileged": true, "runAsNonRoot": false }), true)]
+    fn only_root_can_set_parameters(#[case] of_pod: Value, #[case] own: Value, #[case] expected: bool) {
+        let mut spec = spec("sysctl -w a=1");
+        spec["securityContext"] = of_pod;
+        spec["initContainers"][0]["securityContext"] = own;
         assert_eq!(is_left_out(&spec, &spec["initContainers"][0]), expected);
     }
 
