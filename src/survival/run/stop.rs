@@ -159,12 +159,11 @@ impl Run {
 
     /// The record for a Cluster whose nodes forget each other at `down`. Only in Docker does `up` run its set-up again.
     pub(crate) fn setup_after_down(&self) -> Option<Assumption> {
-        let redis = &self.plan.redis;
-        let forgets = redis.is_cluster() && !matches!(redis.data.volume, roles::Volume::Claim { .. });
-        if !forgets || self.tracker.borrow().kept_addresses.is_none() || setup::workloads(&self.plan.set, &self.plan.roles).is_empty() {
+        let was_down = self.tracker.borrow().kept_addresses.is_some();
+        if !was_down {
             return None;
         }
-        let text = "`down` removes the data of the Cluster, and only in Docker does `up` form it again; keep the data on named volumes";
+        let text = setup::needed_after_down(&self.plan.set, &self.plan.roles, &self.plan.redis)?;
         Some(Assumption::hindering(Kind::Interpreted, "no second set-up", text))
     }
 

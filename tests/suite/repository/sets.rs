@@ -158,6 +158,7 @@ fn a_cluster_that_up_would_form_again_gets_no_error() {
     let repository = cluster(Some(CREATE));
     repository.shell("sed -i 's/volumes: .[^ ]*data.., //' compose.yaml").passes();
     repository.run("verify . --event all-pods-deleted --format json").is(4, &["only in Docker does `up` form it again"]);
+    repository.run("verify . --event container-killed,all-pods-deleted").is(0, &["all-pods-deleted"]);
 }
 
 #[test]
