@@ -3,7 +3,10 @@
 use super::{fields::Field, text};
 use crate::{
     base::redact::{Redactor, is_switch, names::resembles},
-    manifest::{Index, ManifestSet, Object, ObjectKey, Place, compose::CONTAINER_LAYER},
+    manifest::{
+        Index, ManifestSet, Object, ObjectKey, Place,
+        compose::{BOUND_PATH, CONTAINER_LAYER},
+    },
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,6 +145,8 @@ fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Ve
 
     // The volume that an image declares is in no file.
     fields.retain(|field| !field.values.into_iter().flatten().any(|value| value == CONTAINER_LAYER));
+    // A bound file that only moved has not changed.
+    fields.retain(|field| field.name != BOUND_PATH);
     if explains_checksums {
         fields.retain(|field| !field.path.contains("annotations.checksum") || field.values.contains(&None));
     }
@@ -256,5 +261,20 @@ mod tests {
         }
         let lines = differences(&sets[0], &sets[1], &Redactor::default());
         assert!(lines.iter().any(|found| found == line) && !lines.concat().contains(['[', '/']), "{lines:?}");
+    }
+
+    #[tokio::test]
+    async fn a_bound_file_that_moves_is_not_changed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (file, mut sets) = (folder.path().join("compose.yaml"), Vec::new());
+        for place in ["old", "new"] {
+            std::fs::create_dir(folder.path().join(place)).expect("created");
+            std::fs::write(folder.path().join(place).join("redis.conf"), "appendonly yes\n").expect("written");
+            let service = format!("{{image: 'redis:7', command: /etc/redis.conf, volumes: ['./{place}/redis.conf:/etc/redis.conf']}}");
+            std::fs::write(&file, format!("services:\n  kv: {service}\n")).expect("written");
+            sets.push(ManifestSet::load(&file).await.expect("a set"));
+        }
+        let lines = differences(&sets[0], &sets[1], &Redactor::default());
+        assert!(lines.is_empty(), "{lines:?}");
     }
 }
