@@ -224,6 +224,19 @@ fn a_write_to_a_bound_file_is_shared_and_outlives_down(#[case] volume: &str, #[c
     repository.run("verify own --guarantee OWN-1").is(0, &[]);
 }
 
+#[rstest]
+#[case::of_a_user("./notes:/notes", "user: '1000'", true)]
+#[case::of_root("./notes:/notes", "", false)]
+#[case::read_only("./notes:/notes:ro", "user: '1000'", false)]
+fn a_pass_names_the_user_that_may_write_to_a_bound_folder(#[case] volume: &str, #[case] user: &str, #[case] is_named: bool) {
+    let compose = with_application(&format!("entrypoint: [sleep, '600'], volumes: ['{volume}'], {user}"));
+    let repository = project(&compose, "Given Redis runs\nThen the workload \"app\" is ready");
+    repository.write(&[("notes/a.txt", "old\n")]);
+    let answer = repository.run("verify own --guarantee OWN-1 --format json");
+    answer.is(0, &[]);
+    assert_eq!(answer.output.contains("that user 1000 may write to"), is_named, "{}", answer.output);
+}
+
 #[test]
 fn the_dry_run_names_what_docker_would_refuse() {
     let steps = format!("{WRITTEN}\n{}\n{KEPT}", commands("docker compose up -d\ndocker inspect till-redis-1"));

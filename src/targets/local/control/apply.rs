@@ -57,6 +57,7 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
         api::put(&cluster.store, &outgoing, cluster.options.toleration).map_err(|refusal| refused(object, refusal))?;
     }
     applied.assumed.extend(objects.iter().find_map(life::assumed_host));
+    applied.assumed.extend(objects.iter().filter_map(|object| life::assumed_owner(&cluster.store, object)));
     applied.without_program.sort();
     applied.without_program.dedup();
     let mut seen = std::collections::BTreeSet::new();

@@ -1,11 +1,14 @@
 //! Gives the pods of a Compose service the life of a Docker container. The kubelet and the network read it from an annotation.
 
-use super::json::{self, text};
+use super::{
+    json::{self, key_of, list, text},
+    store::Store,
+};
 use crate::{
     base::assumption::{Assumption, Effect, Kind},
     manifest::{
         Object, ObjectKey,
-        compose::{HOST_NAME, LIFE_ANNOTATION, Life, SERVICE},
+        compose::{BOUND_PATH, HOST_NAME, LIFE_ANNOTATION, Life, SERVICE},
     },
 };
 use serde_json::{Value, json};
@@ -57,6 +60,30 @@ pub(super) fn of(pod: &Value) -> Option<Life> {
 /// The record for an address that is taken as the host's.
 pub(super) fn assumed_host(service: &Object) -> Option<Assumption> {
     Some(service.life()?.wiring.assumed_host?.assumption())
+}
+
+/// The record for a service with a `user` other than root and a writable bound path. The owner of that path on the host is unknown.
+pub(super) fn assumed_owner(store: &Store, service: &Object) -> Option<Assumption> {
+    if !service.is_of_compose() {
+        return None;
+    }
+    let pod = &service.json["spec"]["template"]["spec"];
+    let user = pod["securityContext"]["runAsUser"].as_u64().filter(|user| *user != 0)?;
+    let mut writable = list(pod, "/containers/0/volumeMounts").iter().filter(|mount| mount["readOnly"] != true);
+    let path = writable.find_map(|mount| bound_path(store, service, mount))?;
+
+    let reason = format!("{} runs as user {user} and may write to {path} here; on your host that depends on its owner", service.subject());
+    let record = Assumption::new(Kind::Interpreted, Effect::Helps, format!("that user {user} may write to {path}"), reason);
+    let is_redis = crate::manifest::mentions_redis(text(pod, "/containers/0/image"));
+    Some(if is_redis { record } else { record.in_application() })
+}
+
+/// The path of the project whose copy a service gets at this mount.
+fn bound_path(store: &Store, service: &Object, mount: &Value) -> Option<String> {
+    let volume = list(&service.json, "/spec/template/spec/volumes").iter().find(|volume| volume["name"] == mount["name"])?;
+    let files = store.get(&key_of("ConfigMap", service.namespace(), text(volume, "/configMap/name")))?;
+    let path = files["metadata"]["annotations"][BOUND_PATH].as_str()?;
+    Some(if path.is_empty() { "." } else { path }.to_owned())
 }
 
 /// Writes the life of a service into the pod template that goes out. Returns what that assumes of the host.
