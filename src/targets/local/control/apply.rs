@@ -97,10 +97,7 @@ fn workload(cluster: &Cluster, all: &[Object], object: &Object, applied: &mut Ap
     let programs = cluster.programs().clone();
     let runs = |container: &Value| !tuning::is_left_out(spec, container) && programs.image(text(container, "/image")).is_ok();
     let mut records = fields::classify(object, &runs)?;
-    for record in tuning::records(object, pointer) {
-        applied.remarks.push(record.text.clone());
-        records.push(record);
-    }
+    records.extend(tuning::records(object, pointer));
     if list(spec, "/containers").iter().any(|container| mentions_redis(&ImageRef::parse(text(container, "/image")).repository)) {
         applied.assumed.extend(records);
     } else {

@@ -40,6 +40,7 @@ pub(super) fn records(object: &Object, pointer: &str) -> Vec<Assumption> {
         let subject = format!("the init container {}", text(container, "/name"));
         let place = object.place_of(&at);
         let text = format!("{subject} ({place}) did not run: it is privileged and only sets kernel parameters; test those on a cluster");
+        records.push(Assumption::new(Kind::Interpreted, Effect::Helps, format!("that {subject} succeeds"), &text));
         records.push(Assumption::new(Kind::Ignored, Effect::Decides, subject, text).about(Topic::Kernel));
     }
     records
