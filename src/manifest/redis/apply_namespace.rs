@@ -85,7 +85,7 @@ impl ManifestSet {
         let (verb, them) = if names.len() == 1 { ("states", "it") } else { ("state", "them") };
         Some(format!(
             "{} {verb} no namespace and the servers need {them} in {namespace}, so `kubectl apply -n {namespace}` is assumed; \
-             add `namespace: {namespace}` to {them}, or state it with --release-namespace",
+             add `namespace: {namespace}` to {them}, or pass --release-namespace",
             names.join(", ")
         ))
     }

@@ -94,7 +94,7 @@ pub struct Server {
     /// The fixed address of its Compose service.
     pub(crate) address: Option<std::net::Ipv4Addr>,
     /// The networks of its Compose service: the key in the file, and the name if that is the same in every project.
-    networks: std::collections::BTreeMap<String, Option<String>>,
+    pub(crate) networks: std::collections::BTreeMap<String, Option<String>>,
 }
 
 /// A container that runs Redis or one of its forks.
