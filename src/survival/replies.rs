@@ -32,7 +32,6 @@ pub(super) fn replication(info: &str) -> Redis {
         link_up: field(info, "master_link_status") == Some("up"),
         idle_s: number("master_last_io_seconds_ago"),
         never_promoted: field(info, "slave_priority") == Some("0"),
-        sub_replicas: Some(number("connected_slaves")).filter(|count| *count > 0 && field(info, "master_host").is_some()),
         replication_id: field(info, "master_replid").unwrap_or_default().into(),
         offset: number("master_repl_offset"),
         ..Redis::default()

@@ -222,10 +222,7 @@ impl View {
                 };
                 let is_unknown = |replica: &Member| replica.run_id.as_ref().is_some_and(|id| !monitor.reachable_replicas.contains(id));
                 let (reached, others) = (monitor.reachable_sentinels.len(), self.sentinels().count() - 1);
-                // Sentinels discover only the master's own replicas.
-                let chained: u64 = self.replicas_of(master).filter_map(|(_, redis)| redis.sub_replicas).sum();
-                let unknown: Vec<_> = self.replicas_of(master).filter(|(replica, _)| is_unknown(replica)).collect();
-                if let Some((replica, _)) = unknown.first().filter(|_| unknown.len() as u64 > chained) {
+                if let Some((replica, _)) = self.replicas_of(master).find(|(replica, _)| is_unknown(replica)) {
                     report(ProblemKind::SentinelWithoutPeers, format!("{who} does not reach the replica {}", replica.pod));
                 } else if reached < others {
                     report(ProblemKind::SentinelWithoutPeers, format!("{who} reaches {reached} of {others} other Sentinels"));
@@ -253,20 +250,5 @@ mod tests {
         let view: View = serde_json::from_value(json!({"at_ms": 0, "members": members})).expect("a view");
         let kinds: Vec<_> = view.redis().filter_map(|(member, redis)| Some(view.link_problem(member, redis)?.kind)).collect();
         assert_eq!(kinds, [expected]);
-    }
-
-    #[rstest::rstest]
-    #[case::of_a_replica(Some(1), 0)]
-    #[case::of_the_master(None, 1)]
-    fn a_sentinel_must_reach_only_the_replicas_of_the_master(#[case] sub_replicas: Option<u64>, #[case] problems: usize) {
-        let monitor = json!({"run_id": "a", "flags": "master", "reachable_replicas": ["b"]});
-        let members = json!([
-            {"pod": "a", "run_id": "a", "state": {"redis": {}}},
-            {"pod": "b", "run_id": "b", "state": {"redis": {"follows": "a", "link_up": true, "sub_replicas": sub_replicas}}},
-            {"pod": "c", "run_id": "c", "state": {"redis": {"follows": "x", "link_up": true}}},
-            {"pod": "s", "is_sentinel": true, "state": {"sentinel": {"monitors": [monitor]}}},
-        ]);
-        let view: View = serde_json::from_value(json!({"at_ms": 0, "members": members})).expect("a view");
-        assert_eq!(view.sentinel_problems().len(), problems);
     }
 }

@@ -103,9 +103,6 @@ pub(crate) struct Redis {
     pub(crate) idle_s: u64,
     /// `replica-priority` is 0.
     pub(crate) never_promoted: bool,
-    /// How many replicas follow this replica, if any do.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) sub_replicas: Option<u64>,
     /// A master and the replicas that are in sync with it share this id.
     pub(crate) replication_id: String,
     pub(crate) offset: u64,
