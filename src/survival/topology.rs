@@ -15,6 +15,15 @@ pub(crate) struct Expected {
     pub(crate) masters: Option<usize>,
     /// The readiness probe passes on masters only, which keeps replicas out of the Service.
     pub(crate) unready_replicas: bool,
+    /// The workloads that the manifests attach to a replica, each with the workload of that replica.
+    pub(crate) chained: Vec<(String, String)>,
+}
+
+impl Expected {
+    /// Whether the manifests put another replica between the two. Sentinels discover only the master's own replicas.
+    fn is_chained(&self, replica: &Member, master: &Member) -> bool {
+        self.chained.iter().any(|(workload, followed)| *workload == replica.workload && *followed != master.workload)
+    }
 }
 
 impl ProblemKind {
@@ -123,7 +132,7 @@ impl View {
         if self.redis().next().is_some() {
             problems.extend(self.master_problems(expected));
             problems.extend(self.redis().filter_map(|(member, redis)| self.link_problem(member, redis)));
-            problems.extend(self.sentinel_problems());
+            problems.extend(self.sentinel_problems(expected));
         }
         problems.sort_by_key(|problem| problem.kind);
         problems
@@ -204,7 +213,7 @@ impl View {
         Some(Problem::of(ProblemKind::ReplicaNotSynced, member, format!("{} is not in sync with its master {host}", member.pod)))
     }
 
-    fn sentinel_problems(&self) -> Vec<Problem> {
+    fn sentinel_problems(&self, expected: &Expected) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (member, sentinel) in self.sentinels() {
             let mut report = |kind, text: String| problems.push(Problem::of(kind, member, text));
@@ -222,7 +231,9 @@ impl View {
                 };
                 let is_unknown = |replica: &Member| replica.run_id.as_ref().is_some_and(|id| !monitor.reachable_replicas.contains(id));
                 let (reached, others) = (monitor.reachable_sentinels.len(), self.sentinels().count() - 1);
-                if let Some((replica, _)) = self.replicas_of(master).find(|(replica, _)| is_unknown(replica)) {
+                if let Some((replica, _)) =
+                    self.replicas_of(master).find(|(replica, _)| is_unknown(replica) && !expected.is_chained(replica, master))
+                {
                     report(ProblemKind::SentinelWithoutPeers, format!("{who} does not reach the replica {}", replica.pod));
                 } else if reached < others {
                     report(ProblemKind::SentinelWithoutPeers, format!("{who} reaches {reached} of {others} other Sentinels"));
@@ -235,7 +246,7 @@ impl View {
 
 #[cfg(test)]
 mod tests {
-    use super::{ProblemKind, View};
+    use super::{Expected, ProblemKind, View};
     use serde_json::json;
 
     #[rstest::rstest]
@@ -250,5 +261,23 @@ mod tests {
         let view: View = serde_json::from_value(json!({"at_ms": 0, "members": members})).expect("a view");
         let kinds: Vec<_> = view.redis().filter_map(|(member, redis)| Some(view.link_problem(member, redis)?.kind)).collect();
         assert_eq!(kinds, [expected]);
+    }
+
+    #[rstest::rstest]
+    #[case::a_declared_chain(Some(("c", "b")), 0)]
+    #[case::it_follows_the_old_master(None, 1)]
+    #[case::the_chain_of_another(Some(("d", "b")), 1)]
+    #[case::the_followed_replica_was_promoted(Some(("c", "a")), 1)]
+    fn a_sentinel_may_miss_only_a_replica_that_the_manifests_chain(#[case] chain: Option<(&str, &str)>, #[case] problems: usize) {
+        let monitor = json!({"run_id": "a", "flags": "master", "reachable_replicas": ["b"]});
+        let members = json!([
+            {"pod": "a", "workload": "a", "run_id": "a", "state": {"redis": {}}},
+            {"pod": "b", "workload": "b", "run_id": "b", "state": {"redis": {"follows": "a", "link_up": true}}},
+            {"pod": "c", "workload": "c", "run_id": "c", "state": {"redis": {"follows": "b", "link_up": true}}},
+            {"pod": "s", "is_sentinel": true, "state": {"sentinel": {"monitors": [monitor]}}},
+        ]);
+        let view: View = serde_json::from_value(json!({"at_ms": 0, "members": members})).expect("a view");
+        let chained = chain.into_iter().map(|(replica, followed)| (replica.to_owned(), followed.to_owned())).collect();
+        assert_eq!(view.sentinel_problems(&Expected { chained, ..Expected::default() }).len(), problems);
     }
 }

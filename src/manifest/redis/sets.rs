@@ -72,6 +72,24 @@ impl Roles {
         running.filter(|(_, other)| other.server.id.workload.namespace == redis.server.id.workload.namespace)
     }
 
+    /// The workloads whose fixed `replicaof` names a workload that has one too, each with that workload.
+    pub(crate) fn chained_replicas(&self) -> Vec<(String, String)> {
+        let chain = |redis: &Redis| {
+            let followed = self.fixed_master(redis)?;
+            self.fixed_master(followed)?;
+            Some((redis.server.id.workload.to_string(), followed.server.id.workload.to_string()))
+        };
+        self.redis.iter().filter_map(chain).collect()
+    }
+
+    /// The only Redis that its `replicaof` names, if that is of another workload.
+    fn fixed_master<'r>(&'r self, redis: &'r Redis) -> Option<&'r Redis> {
+        let host = redis.server.config.value("replicaof")?;
+        let mut masters = self.neighbours(redis).filter(|(_, other)| other.server.is_behind(host));
+        let (_, master) = masters.next()?;
+        (masters.next().is_none() && master.server.id.workload != redis.server.id.workload).then_some(master)
+    }
+
     /// The end of the chain of `replicaof`; `None` if a host leads to several Redis, or the chain is a circle.
     fn top_master(&self, mut own: usize) -> Option<usize> {
         for _ in 0..self.redis.len() {
@@ -203,6 +221,17 @@ mod tests {
             text += &format!("{head}kind: Service\nspec: {{selector: {{app: r{number}}}, ports: [{{port: 6379}}]}}\n");
         }
         ManifestSet::parse(&text, "a.yaml").expect("manifests")
+    }
+
+    #[rstest]
+    #[case::of_a_replica("redis-server --slaveof r0 6379", true)]
+    #[case::of_the_first_master("redis-server", false)]
+    #[case::of_one_that_names_itself("redis-server --replicaof r1 6379", false)]
+    #[case::of_one_that_follows_no_one("redis-server --replicaof no one", false)]
+    fn a_replica_is_chained_only_behind_a_fixed_replica(#[case] followed: &str, #[case] is_chained: bool) {
+        let roles = Roles::of(&pods(&["redis-server", followed, "redis-server --replicaof r1 6379"]));
+        let expected = is_chained.then(|| ("Pod default/r2".to_owned(), "Pod default/r1".to_owned()));
+        assert_eq!(roles.chained_replicas(), Vec::from_iter(expected));
     }
 
     #[rstest]

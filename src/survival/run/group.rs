@@ -132,8 +132,9 @@ fn depends_on(server: &Server, other: &Server, view: &View) -> bool {
 }
 
 impl Run {
-    /// Reads how many pods each workload asks for. An earlier step may have scaled it.
+    /// Reads how many pods each workload asks for, and which follow a replica. An earlier step may have scaled it.
     pub(super) async fn expect_pods(&mut self) -> Result {
+        self.expected.chained = self.plan.roles.chained_replicas();
         self.expected.pods.clear();
         for id in self.deployment.servers.iter().map(|server| &server.role.id) {
             let live = self.deployment.target.get(&id.workload).await?.unwrap_or_default();
