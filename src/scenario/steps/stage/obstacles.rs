@@ -2,7 +2,7 @@
 
 use crate::{
     base::assumption::{Assumption, Kind, Topic},
-    manifest::{Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage},
+    manifest::{Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId},
     scenario::steps::{
         Failure, Step,
         stage::{Stage, workload::Redis},
@@ -15,6 +15,9 @@ use std::collections::BTreeSet;
 /// Why nothing can be tried where no container runs Redis: what the set holds instead.
 pub(in crate::scenario::steps) fn without_redis(set: &ManifestSet) -> String {
     let roles = Roles::of(set);
+    if let Some(reason) = roles.redis.iter().find_map(|redis| missing_start(set, &redis.server.id)) {
+        return reason;
+    }
     if let [first, ..] = roles.sentinels.as_slice() {
         return format!(
             "these manifests hold only Sentinels ({}, {}): add those of their Redis",
@@ -25,6 +28,18 @@ pub(in crate::scenario::steps) fn without_redis(set: &ManifestSet) -> String {
     let more = set.objects.len().saturating_sub(some.len());
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     format!("no container of these manifests runs Redis; they hold {}{more}", some.join(", "))
+}
+
+/// Names the first file in the container's command whose ConfigMap or Secret the set lacks. With an empty stand-in, no Redis starts.
+fn missing_start(set: &ManifestSet, id: &ContainerId) -> Option<String> {
+    let object = set.get(&id.workload)?;
+    let container = Workload::of(object)?.containers().find(|container| container.name() == id.name)?;
+    let mut words = container.items("command").chain(container.items("args"));
+    words.find_map(|(at, word)| {
+        let mut paths = word.as_str()?.split_whitespace().filter(|path| path.starts_with('/'));
+        let path = paths.find(|path| container.source_of_file(path).is_some_and(|(source, _)| set.get(&source).is_none()))?;
+        Some(format!("{path} ({}) is in a ConfigMap or Secret that no file holds: supply it by --with FILE", object.place_of(&at)))
+    })
 }
 
 impl Stage {
@@ -109,5 +124,13 @@ mod tests {
     fn a_set_without_redis_says_what_it_holds() {
         let text = without_redis(&set("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: c\n"));
         assert!(text.contains("ConfigMap default/c (redis.yaml:1:1)"), "{text}");
+    }
+
+    #[test]
+    fn a_start_script_in_no_file_is_named() {
+        let text =
+            without_redis(&set("{apiVersion: v1, kind: Pod, metadata: {name: r}, spec: {volumes: [{name: c, configMap: {name: c}}],
+  containers: [{name: r, image: 'redis:7', command: [/c/start.sh, redis-server], volumeMounts: [{name: c, mountPath: /c}]}]}}"));
+        assert!(text.starts_with("/c/start.sh (redis.yaml:2:") && text.ends_with("--with FILE"), "{text}");
     }
 }

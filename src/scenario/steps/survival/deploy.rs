@@ -19,7 +19,7 @@ use crate::{
         events::Needs,
         run::{Plan, needed_after_down, peers, unmet_need},
     },
-    targets::{Skip, Target},
+    targets::{Skip, Target, TargetError},
     verdicts::survival::Survival,
 };
 use futures::FutureExt as _;
@@ -90,21 +90,30 @@ async fn first_start(world: &World) -> (FirstStart, Option<OwnedMutexGuard<First
     (state.clone(), matches!(*state, FirstStart::Open).then_some(state))
 }
 
+/// The failure of a workload that the API server refuses whatever its missing files hold.
+fn certain_refusal(workload: &Object) -> Option<Failure> {
+    let refusal = workload.refusals().into_iter().next().filter(|_| workload.obstacle().is_none())?;
+    let refused = TargetError::Refused { key: workload.key(), place: refusal.place.clone(), reason: refusal.reason };
+    Some(Failure::from(refused).standing_at([refusal.place]))
+}
+
 /// The objects of the stage's set that are applied; `None` if the scenario's event cannot happen.
 pub(super) async fn objects_to_apply(world: &mut World) -> Step<Option<Vec<Object>>> {
     let set = world.stage.set()?;
     let (written, _) = world.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
     let roles = world.stage.roles()?;
+    let as_written = Roles::of(&written);
     if roles.redis.is_empty() {
-        return Err(Failure::skipped(without_redis(&written)));
+        let only = as_written.redis.first().filter(|_| as_written.redis.len() == 1);
+        let refusal = only.and_then(|redis| certain_refusal(set.get(&redis.server.id.workload)?));
+        return Err(refusal.unwrap_or_else(|| Failure::skipped(without_redis(&written))));
     }
     let redis = world.stage.redis()?;
     let server = &redis.role.server;
     // An empty stand-in for a config file would decide what Redis keeps.
-    let as_written = Roles::of(&written);
     for (peer, _) in peers(&roles, &redis.role).into_iter().filter(|(peer, is_sentinel)| *is_sentinel || peer.id == server.id) {
         if let Some(reason) = invented_config(&as_written, peer) {
-            return Err(Failure::skipped(reason));
+            return Err(set.get(&redis.workload).and_then(certain_refusal).unwrap_or_else(|| Failure::skipped(reason)));
         }
     }
     let workloads = peers(&roles, &redis.role).into_iter().filter_map(|(peer, _)| set.get(&peer.id.workload));
