@@ -156,6 +156,12 @@ fn quotes_and_brackets_need_no_indentation_as_in_kubectl() {
 }
 
 #[test]
+fn a_comma_or_a_bracket_may_follow_an_unindented_quote() {
+    let document = one("m:\n  a: 'p\nq'\n  b: ['u\nv', \"w\nx\"]\n  c: 'y\nz'\n");
+    assert_eq!(document.json["m"], json!({"a": "p q", "b": ["u v", "w x"], "c": "y z"}));
+}
+
+#[test]
 fn an_unclosed_quote_is_named_where_it_opens() {
     for rest in ["", "d: 1\n", "d: \"e\"\n", "d: 1\n---\ne\"\n"] {
         let error = read_all(&format!("a: 'x\ny'\nb: \"c\n{rest}")).unwrap_err();
