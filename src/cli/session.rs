@@ -10,7 +10,11 @@ use crate::{
     base::{host::pods::POLLED_LIMITS, root::Root, time::rfc3339},
     config_file::Config,
     manifest::LoadOptions,
-    report::{Event, Origin, Purpose, Run, evidence::Clock, same_redis},
+    report::{
+        Event, Origin, Purpose, Run,
+        evidence::{Clock, Contents},
+        same_redis,
+    },
     scenario::{
         case::{Case, Demand, Provider, Rendered, operators},
         protocol::{Remark, RemarkKind, Results},
@@ -83,7 +87,7 @@ impl Session {
         let (events, receiver) = unbounded_channel();
         let provider = target::provider(&what.place, config, keep, events.clone())?;
         let clock = Clock::start();
-        let (id, store) = what.open_evidence(clock)?;
+        let (id, store) = what.open_evidence(Contents::Scenarios, clock)?;
         panics::keep_in(store.folder().to_path_buf());
         let runtime = Builder::new_multi_thread().enable_all().on_thread_start(panics::claim_thread).build();
         let runtime = runtime.context("the asynchronous runtime does not start")?;

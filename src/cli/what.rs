@@ -6,7 +6,7 @@ use crate::{
     config_file::Config,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
     plan::built_in::{BuiltIn, GenericMutants},
-    report::evidence::{Clock, Store, replacement_for, reserve_run},
+    report::evidence::{Clock, Contents, Store, replacement_for, reserve_run},
     scenario::{
         case::OldManifests,
         run::JOBS_PER_CORE,
@@ -142,10 +142,10 @@ impl What {
     }
 
     /// Makes the evidence folder of a new run, and returns it with the id of the run.
-    pub(super) fn open_evidence(&self, clock: Clock) -> anyhow::Result<(String, Store)> {
+    pub(super) fn open_evidence(&self, contents: Contents, clock: Clock) -> anyhow::Result<(String, Store)> {
         let root = self.evidence_root()?;
         let id = reserve_run(&root, clock)?;
-        let store = Store::open(&root, &id, clock)?;
+        let store = Store::open_for(contents, &root, &id, clock)?;
         store.warnings().iter().for_each(|warning| print_error(&format!("warning: {warning}")));
         Ok((id, store))
     }

@@ -1,7 +1,11 @@
 //! Saves the whole report of a run with a problem, and prints its paths. The verdict is out by then, so a failure is only a warning.
 
 use super::{output::print_error, what::What};
-use crate::report::{WholeReport, evidence::Clock, nearby};
+use crate::report::{
+    WholeReport,
+    evidence::{Clock, Contents},
+    nearby,
+};
 use std::path::Path;
 
 /// Saves it in the evidence folder of its run.
@@ -14,7 +18,7 @@ pub(super) fn save(report: &WholeReport, folder: &Path) {
 
 /// For `gate` and `fix`, which start any number of runs: their report gets a folder of its own.
 pub(super) fn save_in_new_folder(report: &WholeReport, what: &What) {
-    match what.open_evidence(Clock::start()) {
+    match what.open_evidence(Contents::ReportOnly, Clock::start()) {
         Ok((_, store)) => save(report, store.folder()),
         Err(error) => warn(&error),
     }

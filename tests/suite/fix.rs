@@ -215,9 +215,9 @@ fn a_change_that_does_not_help_is_dropped() {
     assert_eq!(read(&folder), manifests);
 
     for name in ["report.txt", "report.html"] {
-        let saved = fs::read_to_string(folder.path().join(".redis-conformance/evidence/latest").join(name)).expect("a report");
+        let printed = stderr.lines().filter_map(|line| line.strip_prefix("report: ")).find(|path| path.ends_with(name)).expect(&stderr);
+        let saved = fs::read_to_string(folder.path().join(printed)).expect("a report");
         assert!(saved.contains("the finding is still there") && !saved.contains("not-to-be-shown"), "{saved}");
-        assert!(stderr.contains(&format!("/{name}")), "{stderr}");
     }
 }
 

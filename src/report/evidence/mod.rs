@@ -17,8 +17,8 @@ pub use folder::Evidence;
 pub use recorded::Recorded;
 pub use slug::slug;
 use std::{io, path::PathBuf};
+pub(crate) use store::{Contents, redact, redact_finding, replacement_for, reserve_run};
 pub use store::{Store, free_mebibytes};
-pub(crate) use store::{redact, redact_finding, replacement_for, reserve_run};
 
 /// Evidence cannot be kept.
 #[derive(Debug, thiserror::Error)]

@@ -82,12 +82,23 @@ pub(crate) fn reserve_run(root: &Path, clock: Clock) -> Result<String, EvidenceE
     }
 }
 
+/// The contents of a folder of evidence. `latest` links to the newest one with scenarios.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Contents {
+    Scenarios,
+    ReportOnly,
+}
+
 impl Store {
     /// Makes the run's folder below `root`, tries whether it can be written, and removes the oldest runs there.
     ///
     /// # Errors
     /// [`EvidenceError`] when the folder is read-only, its disk is full, or something else stands in the way.
     pub fn open(root: &Path, run_id: &str, clock: Clock) -> Result<Self, EvidenceError> {
+        Self::open_for(Contents::Scenarios, root, run_id, clock)
+    }
+
+    pub(crate) fn open_for(contents: Contents, root: &Path, run_id: &str, clock: Clock) -> Result<Self, EvidenceError> {
         let folder = root.join(run_id);
         let unwritable = |cause| EvidenceError::Unwritable { path: folder.clone(), cause };
         fs::create_dir_all(&folder).map_err(unwritable)?;
@@ -105,8 +116,11 @@ impl Store {
         lock.write_all(run_id.as_bytes()).and_then(|()| lock.sync_data()).map_err(unwritable)?;
         let lock = Flock::lock(lock, FlockArg::LockExclusiveNonblock).map_err(|(_, error)| unwritable(error.into()))?;
         let mut warnings = Vec::from_iter(prune(root, run_id).map_err(unwritable)?);
-        let stale = point_to(root, run_id).err();
-        warnings.extend(stale.map(|error| format!("{} does not lead to this run: {error}; remove it", root.join(LATEST).display())));
+        if contents == Contents::Scenarios
+            && let Err(error) = point_to(root, run_id)
+        {
+            warnings.push(format!("{} does not lead to this run: {error}; remove it", root.join(LATEST).display()));
+        }
         Ok(Self { folder: fs::canonicalize(&folder).map_err(unwritable)?, clock, redactor: Redactor::default(), warnings, _lock: lock })
     }
 

@@ -22,7 +22,9 @@ fn a_red_gate_leaves_its_whole_report_in_the_evidence() {
     let shop = history(&[("a/r.yaml", CLAIM)], &[("a/r.yaml", &forgetful())]);
     let output = gate(shop.path(), &quick(&["--format", "json", "--evidence", "kept"]));
     for name in ["report.txt", "report.html"] {
-        let report = fs::read_to_string(shop.path().join("kept/latest").join(name)).expect("a report");
+        let mut printed = output.1.lines().filter_map(|line| line.strip_prefix("report: "));
+        let path = printed.find(|path| path.starts_with("kept/") && path.ends_with(name)).expect(&output.1);
+        let report = fs::read_to_string(shop.path().join(path)).expect("a report");
         assert!(report.contains("keeps all writes → LOSES writes"), "{report}");
         expect(&output, 1, &format!("/{name}"));
     }
