@@ -37,6 +37,17 @@ pub(super) fn port(kind: ServerKind) -> u16 {
     if kind == ServerKind::Minio { 9000 } else { 5432 }
 }
 
+fn readiness_probe(kind: ServerKind) -> Value {
+    let mut probe = json!({ "periodSeconds": 1, "timeoutSeconds": 10, "failureThreshold": 60 });
+    if kind == ServerKind::Postgres {
+        // PostgreSQL listens before it accepts logins.
+        probe["exec"] = json!({ "command": ["pg_isready", "--host=127.0.0.1", "--username", USER, "--dbname=postgres"] });
+    } else {
+        probe["tcpSocket"] = json!({ "port": port(kind) });
+    }
+    probe
+}
+
 /// The text as the name of a table or bucket. It tells one backend from another in a tool's answer.
 pub(super) fn marker(kind: ServerKind, text: &str) -> String {
     let separator = match kind {
@@ -145,7 +156,7 @@ impl Stage {
         let name = format!("{role}-{}", marker.replace('_', "-"));
         let (target, namespace) = (self.target().await?, self.redis()?.workload.namespace);
         container["name"] = json!("server");
-        container["readinessProbe"] = json!({ "tcpSocket": { "port": port(kind) }, "periodSeconds": 1, "failureThreshold": 60 });
+        container["readinessProbe"] = readiness_probe(kind);
         container["resources"] = json!({ "requests": { "cpu": "50m", "memory": "64Mi" } });
         let labels = json!({ "app": name });
         admit_to(target.as_ref(), &namespace, &name, &labels).await?;
