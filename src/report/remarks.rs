@@ -8,12 +8,13 @@ const RUN_APPLICATIONS: &str = "add --run-applications to test whether workers t
 pub(super) const SAME: &str = "stands for the same Redis in";
 
 /// A remark with one of these says that what ran is not all that the manifests name.
-const SUBSTITUTES: [&str; 11] = [
+const SUBSTITUTES: [&str; 12] = [
     RUN_APPLICATIONS,
     " and renders none",
     " in its place",
     " in the place of ",
     " in no file",
+    " no namespace and the servers need ",
     "stand-in",
     " ran with 1 of its ",
     "Docker was skipped",
