@@ -18,6 +18,11 @@ pub(super) fn save(report: &WholeReport, folder: &Path) {
 
 /// For `gate` and `fix`, which start any number of runs: their report gets a folder of its own.
 pub(super) fn save_in_new_folder(report: &WholeReport, what: &What) {
+    // A command that started nothing writes nothing into the repository.
+    if !what.evidence.exists() {
+        return;
+    }
+
     match what.open_evidence(Contents::ReportOnly, Clock::start()) {
         Ok((_, store)) => save(report, store.folder()),
         Err(error) => warn(&error),
