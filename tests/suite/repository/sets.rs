@@ -248,7 +248,7 @@ fn a_layout_that_the_run_chose_earns_no_tick(#[case] given: &str, #[case] when: 
 #[ignore = "slow: runs a Redis Cluster"]
 fn a_node_that_does_not_join_is_not_tested() {
     let node = |name: &str| format!("  {name}: {{image: 'redis:7.0', restart: always, command: --appendonly yes --cluster-enabled yes}}\n");
-    let script = "redis-cli --cluster create `echo a b c | sed 's/[abc]/&:6379/g'` --cluster-yes";
+    let script = "redis-cli --cluster create a:6379 b:6379 c:6379 --cluster-yes || redis-cli --cluster create a:6379 b:6379 d:6379";
     let nodes = ["a", "b", "c", "d"].map(node).concat();
     let project = format!("services:\n{nodes}  join: {{image: 'redis:7.0', command: [sh, -c, {script:?}]}}\n");
     let repository = Repository::of(&[("compose.yaml", &project)]);
